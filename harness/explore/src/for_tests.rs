@@ -12,12 +12,12 @@ use rehearsal_engine::rehearsal::{AnsweredCall, Reason, SurveyedCall};
 use rehearsal_manifest::Manifest;
 
 use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
-use crate::fault_kind::FaultKind;
-use crate::flow::{CallKind, Event, Flow, FlowCall};
-use crate::mark::Mark;
-use crate::outcome::Outcome;
-use crate::point::{CrashPoint, Phase, Site, TestCase};
-use crate::routine::{ProcessCalls, Routine};
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::{CallKind, Event, Flow, FlowCall};
+use crate::model::mark::Mark;
+use crate::model::outcome::Outcome;
+use crate::model::point::{CrashPoint, Phase, Site, TestCase};
+use crate::model::routine::{ProcessCalls, Routine};
 
 /// The end of the startup in [`routine`], in milliseconds.
 pub(crate) const STARTED_UP: u64 = 100;

@@ -311,7 +311,7 @@ fn json_page_describes_every_field() {
             "FindingReport",
         ),
         ("--list", "", "cli/src/cli/list.rs", "ListedScenario"),
-        ("explore", "", "explore/src/outcome.rs", "Outcome"),
+        ("explore", "", "explore/src/model/outcome.rs", "Outcome"),
         ("mutate", "", MUTANTS, "Results"),
         ("mutate", "mutants.", MUTANTS, "MutantResult"),
         ("mutate", "", MUTANTS, "MutantRun"),

@@ -182,7 +182,7 @@ fn explorer_reads_the_time_in_one_place() {
     let clock = Regex::new(r"::now\b[^;]|\.elapsed\(|tokio::time|thread::sleep").unwrap();
     for (path, code) in &crates()["explore"] {
         assert!(
-            path == Path::new("clock.rs") || !clock.is_match(code),
+            path == Path::new("system/clock.rs") || !clock.is_match(code),
             "explore/src/{} reads the time; use `clock`, or take the time as an argument",
             path.display()
         );
@@ -191,16 +191,24 @@ fn explorer_reads_the_time_in_one_place() {
 
 #[test]
 fn explorer_decisions_have_no_effects() {
-    let imports = imports(&crates()["explore"]);
-    for module in [
-        "routine", "activity", "finish", "trace", "plan", "race", "compare", "classify", "flow",
-        "damage", "shape", "finding",
+    let effects = Regex::new(r"\b(observe|run|clock|deployment|results)::").unwrap();
+    let sources = &crates()["explore"];
+    for pure in [
+        "model",
+        "compare",
+        "plan",
+        "judge",
+        "system/activity.rs",
+        "report/shape.rs",
+        "report/finding.rs",
     ] {
-        for effect in ["clock", "deployment", "results"] {
-            assert!(
-                !imports[module].contains(effect),
-                "`{module}` imports `{effect}`"
-            );
+        let files: Vec<_> = sources
+            .iter()
+            .filter(|(path, _)| path.starts_with(pure))
+            .collect();
+        assert!(!files.is_empty(), "`{pure}` does not exist");
+        for (path, code) in files {
+            assert!(!effects.is_match(code), "{} has effects", path.display());
         }
     }
 }

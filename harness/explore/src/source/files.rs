@@ -11,7 +11,7 @@ use rehearsal_engine::rehearsal::Frame;
 use rehearsal_manifest::Manifest;
 
 use super::packages::infer;
-use crate::flow::Source;
+use crate::model::flow::Source;
 
 /// Directories whose children are installed packages.
 const PACKAGE_DIRECTORIES: [&str; 4] = ["site-packages", "dist-packages", "node_modules", "gems"];

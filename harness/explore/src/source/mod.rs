@@ -15,7 +15,7 @@ use rehearsal_engine::rehearsal::{Frame, Stack};
 
 pub(crate) use self::files::Files;
 use self::files::Owner;
-use crate::flow::{Flow, Source};
+use crate::model::flow::{Flow, Source};
 
 /// One call of the run that records stacks.
 pub(crate) struct TracedCall {

@@ -1,0 +1,160 @@
+//! Decides which tests run again without shortcuts.
+//!
+//! A fast wait or a forked process can make a correct system fail, so damage is reported only after
+//! a careful run on fresh processes has shown the same. One such run serves all tests with that damage.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use crate::judge::damage::{DamageKey, damage};
+use crate::model::mark::Mark;
+use crate::model::outcome::Outcome;
+
+/// How much the result of a test relies on shortcuts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shortcut {
+    None,
+    /// A failure needs to be confirmed.
+    Taken,
+    /// The state has changed after a leap, perhaps only because a live lease or a watchdog has
+    /// expired. Even a pass needs to be confirmed (`lease-outlives-long-steps`).
+    Decisive,
+}
+
+/// The damage of a test, and whether the fault has failed a call. Only then can a retry be waiting
+/// in memory, so a kill with the same damage proves nothing about it.
+type Claim = (BTreeSet<DamageKey>, bool);
+
+fn claim(outcome: &Outcome) -> Claim {
+    (
+        damage(outcome).into_keys().collect(),
+        outcome.test.fault.fails_call(),
+    )
+}
+
+/// Returns the result that counts. A careful wait that was cut short cannot tell whether a long timer
+/// would finish the work, but the fast one has got to the horizon (`streaq-polls-often`).
+fn weigh(fast: &Outcome, careful: Outcome) -> Outcome {
+    let is_unfinished = matches!(fast.mark, Mark::Lost | Mark::Stuck) && !fast.is_cut_short;
+    if is_unfinished && careful.is_cut_short && careful.mark == Mark::Inconclusive {
+        Outcome {
+            history: careful.history,
+            excerpt: careful.excerpt,
+            ..fast.clone()
+        }
+    } else {
+        careful
+    }
+}
+
+/// Whether a careful run has upheld each claim.
+#[derive(Default)]
+pub(crate) struct Confirmations(Mutex<BTreeMap<Claim, Arc<OnceLock<bool>>>>);
+
+impl Confirmations {
+    /// Returns `outcome`, or the result of `rerun` if that is needed. Calls `on_wait` before it
+    /// waits for the rerun of another test.
+    pub(crate) fn confirm(
+        &self,
+        outcome: Outcome,
+        shortcut: Shortcut,
+        rerun: impl Fn() -> Outcome,
+        on_wait: impl FnOnce(),
+    ) -> Outcome {
+        let rerun = || weigh(&outcome, rerun());
+        match (shortcut, outcome.mark) {
+            (Shortcut::None, _) | (Shortcut::Taken, Mark::Survived | Mark::Unreached) => {
+                return outcome;
+            }
+            (Shortcut::Decisive, _) | (Shortcut::Taken, Mark::Error) => return rerun(),
+            (Shortcut::Taken, _) => {}
+        }
+        let mut claimed = claim(&outcome);
+        let verdict = {
+            let mut verdicts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            // An error has more ways to recover than a kill, so its rerun serves both.
+            claimed.1 |= verdicts.contains_key(&(claimed.0.clone(), true));
+            if verdicts
+                .get(&claimed)
+                .is_some_and(|verdict| verdict.get().is_none())
+            {
+                on_wait();
+            }
+            Arc::clone(verdicts.entry(claimed.clone()).or_default())
+        };
+        let mut careful = None;
+        let is_upheld = *verdict.get_or_init(|| claim(careful.insert(rerun())).0 == claimed.0);
+        match careful {
+            Some(careful) => careful,
+            None if is_upheld => outcome,
+            None => rerun(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::compare::DifferenceKind::Missing;
+    use crate::for_tests::outcome;
+    use crate::model::fault_kind::FaultKind::{Kill, Rejected};
+
+    /// Returns how many of the `fast` outcomes are run again, if each rerun gives `careful`.
+    fn reruns(fast: &[&Outcome], shortcut: Shortcut, careful: &Outcome) -> usize {
+        let confirmations = Confirmations::default();
+        let count = Cell::new(0);
+        for outcome in fast {
+            let rerun = || {
+                count.update(|count| count + 1);
+                careful.clone()
+            };
+            let confirmed = confirmations.confirm((*outcome).clone(), shortcut, rerun, || ());
+            assert_eq!(confirmed.mark, careful.mark);
+        }
+        count.get()
+    }
+
+    #[test]
+    fn one_careful_run_confirms_equal_damage() {
+        let lost = outcome(Kill, "a", &[(Missing, "orders")]);
+        let other = outcome(Kill, "b", &[(Missing, "mails")]);
+        let failed = outcome(Rejected, "a", &[(Missing, "orders")]);
+        assert_eq!(reruns(&[&lost, &lost], Shortcut::Taken, &lost), 1);
+        assert_eq!(reruns(&[&lost, &other, &failed], Shortcut::Taken, &lost), 3);
+        assert_eq!(reruns(&[&lost], Shortcut::None, &lost), 0);
+    }
+
+    #[test]
+    fn a_false_alarm_excuses_no_other_test() {
+        let lost = outcome(Kill, "a", &[(Missing, "orders")]);
+        assert_eq!(
+            reruns(&[&lost, &lost], Shortcut::Taken, &outcome(Kill, "a", &[])),
+            2
+        );
+    }
+
+    #[test]
+    fn a_pass_is_confirmed_only_if_a_leap_may_have_caused_it() {
+        let passed = outcome(Kill, "a", &[]);
+        assert_eq!(reruns(&[&passed], Shortcut::Taken, &passed), 0);
+        assert_eq!(reruns(&[&passed, &passed], Shortcut::Decisive, &passed), 2);
+    }
+
+    #[test]
+    fn a_careful_wait_that_is_cut_short_does_not_overrule_the_horizon() {
+        let with = |mark, is_cut_short| Outcome {
+            mark,
+            is_cut_short,
+            ..outcome(Kill, "a", &[])
+        };
+        let weighed = |fast, careful| weigh(&with(fast, false), with(careful, true)).mark;
+        assert_eq!(weighed(Mark::Stuck, Mark::Inconclusive), Mark::Stuck);
+        assert_eq!(weighed(Mark::Stuck, Mark::Survived), Mark::Survived);
+        assert_eq!(
+            weighed(Mark::Duplicated, Mark::Inconclusive),
+            Mark::Inconclusive
+        );
+    }
+}

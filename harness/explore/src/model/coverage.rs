@@ -1,0 +1,251 @@
+//! The facts that say how much a pass means: what was compared, what was left out and why, and
+//! which faults were not tried.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::state::StoreKind;
+use rehearsal_core::text::{plural, short_list};
+use serde::{Deserialize, Serialize};
+
+use crate::model::effects::Effects;
+use crate::model::fault_kind::FaultKind;
+
+/// What an exploration compared and what it left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// The names of the compared stores of each kind.
+    pub compared: BTreeMap<StoreKind, Vec<String>>,
+    /// What the fault-free runs change.
+    pub effects: Effects,
+    /// The values that differ between fault-free runs. Only their form and their references to each
+    /// other are compared.
+    pub generated: BTreeSet<String>,
+    /// The times that are compared as an offset from the clock.
+    pub times: BTreeSet<String>,
+    /// The state that also changes while the system is idle or when it restarts.
+    pub bookkeeping: BTreeSet<String>,
+    /// The bookkeeping of queue tables and queue libraries.
+    pub queue_bookkeeping: BTreeSet<String>,
+    /// The entries of `explore.ignore`.
+    pub ignored: Vec<String>,
+    /// Whether the system leaves Redis keys that expire, whose differences are only notes.
+    pub has_expiring_keys: bool,
+    /// The writes that have no crash point, because an idle process makes them too.
+    pub idle_writes: BTreeSet<NormalizedCall>,
+    /// The kinds of message that were not tested, because another kind causes the same calls.
+    pub equivalent_kinds: Vec<String>,
+    /// The number of tests at reads and at a library's calls that were planned and then left out.
+    pub left_out: usize,
+    /// The reasons why the coverage is incomplete.
+    pub gaps: Vec<Gap>,
+}
+
+/// A process or a requested fault that an exploration could not test.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Gap {
+    /// The process made no call for the workload.
+    NoCalls(RoleName),
+    /// Only the processes that answer requests have made calls for the workload.
+    NoWork,
+    /// A message has caused a job that was still not due at the end of the fault-free runs.
+    NotAwaited,
+    /// The process consumed a message, but left nothing to compare.
+    NoEffect(RoleName),
+    /// The system writes to this server, or may do so, and nothing shows the result.
+    NotCompared(String),
+    /// The requests to this service used the URL that the submit command was given.
+    SubmitUrl(DependencyName),
+    /// Only one of the fault-free runs made these calls.
+    Irregular(BTreeSet<NormalizedCall>),
+    /// Only one of the fault-free runs made these writes, so neither shows the correct result.
+    Unstable(BTreeSet<NormalizedCall>),
+    /// The fault cannot be injected every time.
+    NotRepeatable(FaultKind),
+    /// The fault applies to none of the calls that were made.
+    NotApplicable(FaultKind),
+    /// The fault cannot be injected into any call of the process.
+    Impossible {
+        fault: FaultKind,
+        process: RoleName,
+        obstacle: Obstacle,
+    },
+    /// The harness cannot restart the dependency.
+    NoRestart {
+        dependency: DependencyName,
+        reason: String,
+    },
+}
+
+/// The reason for a [`Gap::Impossible`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Obstacle {
+    /// Nothing shows that a second instance would get the same work.
+    SingleInstance,
+    /// The queue has no lease that the harness can end.
+    NoLease,
+    /// The manifest says `instances: 1`.
+    Singleton,
+}
+
+impl Gap {
+    fn label(&self) -> &'static str {
+        match self {
+            Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
+            Self::Unstable(_) => "unstable",
+            Self::NotCompared(_) => "not compared",
+            _ => "not tried",
+        }
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoCalls(role) => write!(
+                f,
+                "`{role}` made no call for the workload, so it was not tested"
+            ),
+            Self::NoWork => f.write_str(
+                "no worker did anything for the messages; check that it gets them, or increase \
+                 `limits.idle` and `limits.observe` if its work starts later",
+            ),
+Self::NotAwaited => f.write_str("a delayed job, which recurs or is due only after `limits.horizon` (or `limits.idle`, \
+                 if time is not skipped)"),
+            Self::NoEffect(role) => write!(
+                f,
+                "`{role}` consumed a message but left no observable effect"
+            ),
+            Self::NotCompared(name) => write!(
+                f,
+                "what the system stores in `{name}`, so a lost or repeated write there cannot fail a test"
+            ),
+            Self::SubmitUrl(name) => write!(
+                f,
+                "faults at the requests to `{name}` that used the submit command's URL; if a \
+                 process sends them, use `--driver processes`"
+            ),
+            Self::Irregular(calls) => {
+                let calls = short_list(quoted(calls));
+                write!(f, "faults at {calls}, which only one fault-free run made")
+            }
+            Self::Unstable(calls) => {
+                let calls = short_list(quoted(calls));
+                write!(
+                    f,
+                    "the system is unstable even without faults: only one run made {calls}"
+                )
+            }
+            Self::NotRepeatable(fault) => {
+                write!(f, "`{fault}`: it cannot be combined with `--times every`")
+            }
+            Self::NotApplicable(fault) => write!(
+                f,
+                "`{fault}`: it applies to none of the calls that were made"
+            ),
+            Self::Impossible {
+                fault,
+                process,
+                obstacle,
+            } => write!(f, "`{fault}` for `{process}`: {obstacle}"),
+            Self::NoRestart { dependency, reason } => {
+                write!(f, "`restart` of `{dependency}`: {reason}")
+            }
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::SingleInstance => {
+                "it has one instance and consumes no queue; set `consumes` or `instances: 2`"
+            }
+            Self::Singleton => "`instances: 1` rules out two of its jobs in different instances",
+            Self::NoLease => {
+                "its queue has no lease that the harness can end; `paused` waits for the lease"
+            }
+        })
+    }
+}
+
+fn quoted(calls: &BTreeSet<NormalizedCall>) -> BTreeSet<String> {
+    calls.iter().map(|call| format!("\"{call}\"")).collect()
+}
+
+impl Coverage {
+    /// Returns whether every requested fault that applies to the system could be tried, and every
+    /// process had an effect.
+    pub fn is_complete(&self) -> bool {
+        self.gaps
+            .iter()
+            .all(|gap| matches!(gap, Gap::NotApplicable(_)))
+    }
+
+    /// Returns each fact as a label and its text. Long lists are shortened unless `in_full`.
+    pub fn facts(&self, in_full: bool) -> Vec<(&'static str, String)> {
+        let list = |items: &mut dyn Iterator<Item = &String>| {
+            if in_full {
+                items.cloned().collect::<Vec<_>>().join(", ")
+            } else {
+                short_list(items)
+            }
+        };
+        let compared = self.compared.iter().map(|(kind, names)| {
+            let count = names.len();
+            let names = list(&mut names.iter());
+            match kind {
+                StoreKind::Table => format!("{} ({names})", plural(count, "table")),
+                StoreKind::Schema => format!("{} ({names})", plural(count, "schema")),
+                StoreKind::Queue => format!("{} ({names})", plural(count, "queue")),
+                StoreKind::Keys => format!("all Redis keys ({names})"),
+                StoreKind::Requests => format!("the requests to {names}"),
+                StoreKind::Objects => format!("the objects in {names}"),
+                StoreKind::Files => format!("the files in {names}"),
+            }
+        });
+        let expiring = self
+            .has_expiring_keys
+            .then_some("Redis keys that expire within 31 days");
+        let mut facts = vec![
+            ("compared", compared.collect::<Vec<_>>().join(", ")),
+            ("compared with the clock", list(&mut self.times.iter())),
+            (
+                "masked (varies without faults)",
+                list(&mut self.generated.iter()),
+            ),
+            (
+                "ignored (changes without work)",
+                list(&mut self.bookkeeping.iter()),
+            ),
+            (
+                "ignored (queue bookkeeping)",
+                list(&mut self.queue_bookkeeping.iter()),
+            ),
+            ("ignored (`explore.ignore`)", list(&mut self.ignored.iter())),
+            (
+                "only noted (caches and locks)",
+                expiring.unwrap_or_default().to_owned(),
+            ),
+            (
+                "no crash points (also written without work)",
+                list(&mut quoted(&self.idle_writes).iter()),
+            ),
+            (
+                "merged (same calls as another kind)",
+                list(&mut self.equivalent_kinds.iter()),
+            ),
+        ];
+        if self.left_out > 0 {
+            let tests = plural(self.left_out, "test");
+            facts.push(("left out", format!("{tests} at reads and at repeated calls of a library; `--thorough` tests every call")));
+        }
+        facts.retain(|(_, text)| !text.is_empty());
+        facts.extend(self.gaps.iter().map(|gap| (gap.label(), gap.to_string())));
+        facts
+    }
+}

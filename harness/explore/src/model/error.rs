@@ -1,0 +1,153 @@
+//! The reasons why an exploration can produce no results.
+
+use std::path::PathBuf;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_manifest::Manifest;
+use rehearsal_run::Exit;
+use rehearsal_run::accepted::FileError;
+
+use crate::compare::{Difference, ignore_hint};
+use crate::model::coverage::Gap;
+use crate::model::mark::Mark;
+
+/// The reason that an exploration produced no results.
+#[derive(Debug, thiserror::Error)]
+pub enum ExploreError {
+    /// A rehearsal could not be run.
+    #[error(transparent)]
+    Rehearsal(#[from] RehearsalError),
+    /// The results could not be saved.
+    #[error(transparent)]
+    Results(#[from] FileError),
+    /// A fault-free run did not pass.
+    #[error("even without faults, the system {}: {}\nhistory: {}", .mark.describe_without_faults(), .reasons.join("\n"), .history.display())]
+    FailsWithoutFaults {
+        mark: Mark,
+        reasons: Vec<String>,
+        history: PathBuf,
+    },
+    /// The job of this kind of message fails in the fault-free runs.
+    #[error("even without faults, the job of a `{kind}` message seems to fail: {}", .signs.join("\n"))]
+    JobFails { kind: String, signs: Vec<String> },
+    /// This kind of message changes nothing, although another kind does.
+    #[error("even without faults, a `{0}` message changes nothing that is compared")]
+    NoEffect(String),
+    /// The fault-free runs did not write the same records, so there is no expected state.
+    #[error("the system is unstable even without faults; only one of the fault-free runs has:\n{}", .0.iter().take(10).map(|difference| format!("{}: {}", difference.store, difference.record)).collect::<Vec<_>>().join("\n"))]
+    Unstable(Vec<Difference>),
+    /// `explore.ignore` contains an unknown name.
+    #[error("`explore.ignore` contains `{name}`, which is not a known table, column, key, queue or service{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
+    UnknownIgnore {
+        name: String,
+        /// The closest known name.
+        nearest: Option<String>,
+    },
+    /// No state can be compared, so every test would pass regardless of what the system does.
+    #[error(
+        "cannot detect lost messages: processing a message changed no table, key, queue, service \
+         or file that is compared, and the manifest has no terminal state"
+    )]
+    NothingToCompare,
+    /// There is nothing to test. The list explains why.
+    #[error("found nothing to test: {}", .0.iter().map(Gap::to_string).collect::<Vec<_>>().join("; "))]
+    NoPoints(Vec<Gap>),
+    /// The request names a process that the manifest does not have.
+    #[error("unknown process `{name}`")]
+    UnknownProcess { name: String, known: Vec<String> },
+    /// `--point` names no test.
+    #[error("no test has the ID `{0}`")]
+    UnknownPoint(String),
+    /// The run was interrupted before it had any results.
+    #[error("interrupted")]
+    Interrupted,
+}
+
+impl ExploreError {
+    /// Checks that `manifest` has each of the `processes` to test.
+    ///
+    /// # Errors
+    /// Returns [`Self::UnknownProcess`] for the first one that it lacks.
+    pub fn check_processes(processes: &[RoleName], manifest: &Manifest) -> Result<(), Self> {
+        match processes
+            .iter()
+            .find(|role| !manifest.processes.contains_key(*role))
+        {
+            None => Ok(()),
+            Some(name) => Err(Self::UnknownProcess {
+                name: name.to_string(),
+                known: manifest.processes.keys().map(RoleName::to_string).collect(),
+            }),
+        }
+    }
+
+    /// Returns the verdict of the exploration.
+    pub fn exit(&self) -> Exit {
+        match self {
+            Self::Rehearsal(_) | Self::Results(_) => Exit::HarnessError,
+            Self::FailsWithoutFaults { mark, .. } => mark.exit(),
+            Self::UnknownIgnore { .. } | Self::UnknownProcess { .. } | Self::UnknownPoint(_) => {
+                Exit::Invalid
+            }
+            // The cause may be a stub or the seed data, so these are not the system's failures.
+            Self::JobFails { .. }
+            | Self::NoEffect(_)
+            | Self::NothingToCompare
+            | Self::Unstable(_)
+            | Self::NoPoints(_) => Exit::Inconclusive,
+            Self::Interrupted => Exit::Interrupted,
+        }
+    }
+
+    /// Returns the verdict under `--check`. The jobs worked when the findings were accepted, so one
+    /// that no longer does is a regression.
+    pub fn exit_of_gate(&self) -> Exit {
+        match self {
+            Self::JobFails { .. } | Self::NoEffect(_) | Self::NothingToCompare => Exit::Failed,
+            _ => self.exit(),
+        }
+    }
+
+    /// Returns advice on how to fix the cause.
+    pub fn help(&self) -> Option<String> {
+        let help = match self {
+            Self::FailsWithoutFaults { .. } => {
+                "make the system pass without faults first, because `explore` uses that run as the \
+                 expected result"
+            }
+            Self::NothingToCompare => {
+                "write the result to a dependency or to `${scratch}`, remove entries from \
+                 `explore.ignore`, or define a state under `terminal`"
+            }
+            Self::JobFails { kind, .. } => {
+                return Some(format!(
+                    "make the job succeed, because each test is compared with this run; if the error \
+                     is intended, add `explore: {{ may_fail: [{kind}] }}` to the manifest"
+                ));
+            }
+            Self::NoEffect(kind) => {
+                return Some(format!(
+                    "check its `submit` and the seed data; if it has work only after another action, \
+                     add `explore: {{ may_do_nothing: [{kind}] }}` to the manifest"
+                ));
+            }
+            Self::UnknownPoint(_) => "copy the whole command from the `rerun:` line of the failure",
+            Self::Unstable(differences) => return ignore_hint(differences),
+            Self::UnknownProcess { name, known } => {
+                let nearest = rehearsal_manifest::nearest(name, known.iter().map(String::as_str));
+                return Some(match nearest {
+                    Some(nearest) => format!("did you mean `{nearest}`?"),
+                    None => format!("available processes: {}", known.join(", ")),
+                });
+            }
+            _ => return None,
+        };
+        Some(help.to_owned())
+    }
+
+    /// Returns whether the harness or its environment failed, and not the system under test.
+    pub(crate) fn is_harness_error(&self) -> bool {
+        self.exit() == Exit::HarnessError
+    }
+}

@@ -1,0 +1,554 @@
+//! The *flow*: the calls that one message causes without faults, each with what it does. Findings
+//! use it to name the place of a fault, and to recognize the shape of a bug.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{DependencyName, Incarnation, RoleName};
+use rehearsal_core::normalized::{NormalizedCall, Signature, SqlDetail};
+use rehearsal_core::state::StoreKind;
+use rehearsal_core::url::match_path;
+use rehearsal_engine::rehearsal::{AnsweredCall, Hit};
+use rehearsal_manifest::presets::{KnownWindow, Library};
+use rehearsal_manifest::{Dependency, Manifest};
+use serde::{Deserialize, Serialize};
+
+use crate::compare::Difference;
+use crate::model::fault_kind::FaultKind;
+use crate::model::point::{CrashPoint, Phase, TestCase};
+use crate::model::routine::Routine;
+use crate::model::trace::Trace;
+
+/// Redis commands are named with their keys if that takes no more characters than this. A title
+/// has two names, and should fit on one line.
+const MAX_NAME_LEN: usize = 40;
+/// A sequence keeps no more events than this, because a retry loop can make thousands of calls.
+const MAX_EVENTS: usize = 500;
+
+/// What a call does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum CallKind {
+    /// It changes nothing that outlives a crash of the caller.
+    Read,
+    /// It receives a message that stays in its queue.
+    Receive,
+    /// It receives a message and removes it.
+    Take,
+    /// It removes a message that was received earlier.
+    Acknowledge,
+    Enqueue,
+    /// It is a write to a service that cannot recognize a repeat.
+    Request,
+    /// It is a write to a service that can recognize a repeat.
+    IdempotentRequest,
+    /// It takes a lock that a crash does not release.
+    Lock,
+    Write,
+}
+
+/// One call of a [`Flow`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FlowCall {
+    pub(crate) process: RoleName,
+    pub(crate) call: NormalizedCall,
+    pub(crate) reply: ReplyKind,
+    pub(crate) kind: CallKind,
+    /// See [`AnsweredCall::is_awaited`].
+    pub(crate) is_awaited: bool,
+    /// Only people read this. It affects no verdict and no ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<Source>,
+}
+
+/// The code that makes a call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Source {
+    Line {
+        file: String,
+        line: u32,
+        function: String,
+        excerpt: String,
+        /// Whether the file is in an installed package, and so not in the repository.
+        is_installed: bool,
+    },
+    /// The library with this name makes the call by itself.
+    Library(String),
+}
+
+impl Source {
+    /// Returns a short text such as `views.py:12` or `inside Celery`.
+    pub(crate) fn label(&self) -> String {
+        match self {
+            Self::Line { file, line, .. } => {
+                format!("{}:{line}", file.rsplit('/').next().unwrap_or(file))
+            }
+            Self::Library(name) => format!("inside {name}"),
+        }
+    }
+}
+
+/// A worker library that the system uses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UsedLibrary {
+    pub(crate) name: String,
+    pub(crate) dependency: DependencyName,
+    pub(crate) windows: Vec<KnownWindow>,
+    /// The addresses of the library's own state.
+    pub(crate) bookkeeping: Vec<String>,
+}
+
+/// The calls that one message causes, and the facts about the system that explain them. It is saved
+/// with the plan, so that `rehearse merge` needs no manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Flow {
+    /// See [`TestCase::kind`].
+    pub(crate) kind: Option<String>,
+    pub(crate) calls: Vec<FlowCall>,
+    /// The processes that answer requests.
+    pub(crate) servers: BTreeSet<RoleName>,
+    pub(crate) databases: BTreeSet<DependencyName>,
+    pub(crate) libraries: Vec<UsedLibrary>,
+}
+
+/// One event of a test.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Event {
+    Call {
+        by: Incarnation,
+        call: NormalizedCall,
+        kind: CallKind,
+    },
+    /// The fault with the index `part` in the test was triggered for the first time.
+    Fault { by: Incarnation, part: usize },
+}
+
+impl CallKind {
+    fn of(answered: &AnsweredCall, manifest: &Manifest) -> Self {
+        let call = &answered.call.normalized;
+        let dependency = manifest.dependencies.get(&call.dependency);
+        match (answered.received > 0, answered.settled > 0) {
+            (true, true) => Self::Take,
+            (true, false) => Self::Receive,
+            (false, true) => Self::Acknowledge,
+            _ if answered.sent > 0 => Self::Enqueue,
+            _ => match dependency.filter(|dependency| dependency.protocol.is_service()) {
+                Some(service) if answered.wrote => Self::of_request(service, &call.signature),
+                None if answered.call.takes_permanent_lock => Self::Lock,
+                // Any other change to a message only extends its lease.
+                None if answered.is_durable && answered.kind != ReplyKind::Messages => Self::Write,
+                _ => Self::Read,
+            },
+        }
+    }
+
+    fn of_request(service: &Dependency, signature: &Signature) -> Self {
+        let Signature::Request { method, path } = signature else {
+            return Self::Request;
+        };
+        let route = service.routes().iter().find(|route| {
+            ["*", method].contains(&route.method.as_str())
+                && match_path(&route.path, path).is_some()
+        });
+        if route.is_some_and(|route| !route.is_write(method) && !route.store) {
+            Self::Read
+        } else if route.is_some_and(|route| route.key_header.is_some())
+            || matches!(method.as_str(), "PUT" | "DELETE")
+        {
+            Self::IdempotentRequest
+        } else {
+            Self::Request
+        }
+    }
+
+    pub(crate) fn is_delivery(self) -> bool {
+        matches!(self, Self::Receive | Self::Take)
+    }
+
+    pub(crate) fn is_request(self) -> bool {
+        matches!(self, Self::Request | Self::IdempotentRequest)
+    }
+}
+
+impl UsedLibrary {
+    /// Returns whether the key or function `name` is in the library's namespace.
+    pub(crate) fn owns(&self, name: &str) -> bool {
+        let mut prefixes = self
+            .bookkeeping
+            .iter()
+            .filter_map(|address| address.split('*').next());
+        let first_word = name.split(|c: char| !c.is_alphanumeric()).next();
+        first_word.is_some_and(|word| self.name.eq_ignore_ascii_case(word))
+            || prefixes.any(|prefix| !prefix.is_empty() && name.starts_with(prefix))
+    }
+}
+
+impl FlowCall {
+    pub(crate) fn of(answered: &AnsweredCall, manifest: &Manifest) -> Self {
+        Self {
+            process: answered.call.incarnation.role.clone(),
+            call: (*answered.call.normalized).clone(),
+            reply: answered.kind,
+            kind: CallKind::of(answered, manifest),
+            is_awaited: answered.is_awaited,
+            source: None,
+        }
+    }
+
+    /// Returns whether this call may be the one that writes the record of `difference`.
+    pub(crate) fn writes(&self, difference: &Difference) -> bool {
+        may_name(&self.call, difference)
+    }
+}
+
+fn is_script(call: &NormalizedCall) -> bool {
+    let Signature::Commands(commands) = &call.signature else {
+        return false;
+    };
+    commands.iter().any(|command| command.starts_with("EVAL"))
+}
+
+/// Returns whether `call` may name the record of `difference`.
+pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
+    let is_own = call.dependency.as_str() == difference.store;
+    match (difference.store_kind, &call.signature) {
+        (StoreKind::Requests, Signature::Request { path, .. }) => {
+            let address = difference.address.split('/').skip(1);
+            let segments = path.trim_start_matches('/').split('/');
+            let fits = |(segment, own): (&str, &str)| {
+                segment == own || segment.contains('*') || own == "{}"
+            };
+            is_own
+                && address.clone().count() == segments.clone().count()
+                && address.zip(segments).all(fits)
+        }
+        (StoreKind::Requests | StoreKind::Keys | StoreKind::Objects, _) => is_own,
+        (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
+            let table = difference.store.rsplit([':', '.']).next();
+            let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
+            words.any(|word| table.is_some_and(|table| table.eq_ignore_ascii_case(word)))
+        }
+        _ => false,
+    }
+}
+
+/// Returns when a call took effect. A broker can deliver a message before it answers the sender.
+fn time_of(answered: &AnsweredCall) -> Instant {
+    if answered.sent > 0 && answered.received == 0 {
+        answered.call.began
+    } else {
+        answered.answered
+    }
+}
+
+/// Returns the name of a call in a sentence, such as `insert into orders` or `DeleteMessage`.
+pub(crate) fn short_name(call: &NormalizedCall) -> String {
+    let text = call.to_string();
+    match &call.signature {
+        Signature::Statements(_) | Signature::Commit(_) => SqlDetail::Short.format_call(&text),
+        Signature::Commands(_) if text.len() <= MAX_NAME_LEN => text,
+        _ => call.names().swap_remove(0),
+    }
+}
+
+impl Flow {
+    /// Describes the calls of `trace`. `calls` are those of the run from which it was made.
+    pub(crate) fn new(
+        manifest: &Manifest,
+        kind: Option<String>,
+        trace: &Trace,
+        calls: &[AnsweredCall],
+        libraries: &[(DependencyName, Library)],
+    ) -> Self {
+        let calls = trace.steps.iter().filter_map(|step| {
+            let answered = calls.iter().find(|answered| answered.call.id == step.id)?;
+            let call = FlowCall {
+                reply: step.point.reply?,
+                call: step.point.call.clone(),
+                ..FlowCall::of(answered, manifest)
+            };
+            Some((time_of(answered), call))
+        });
+        let mut calls: Vec<_> = calls.collect();
+        calls.sort_by_key(|(at, _)| *at);
+        let servers = manifest
+            .processes
+            .iter()
+            .filter(|(_, process)| process.listens);
+        let databases = manifest.dependencies.iter();
+        let databases = databases.filter(|(_, dependency)| dependency.protocol.is_database());
+        let libraries = libraries.iter().map(|(dependency, library)| UsedLibrary {
+            name: library.preset.library.clone(),
+            dependency: dependency.clone(),
+            windows: library.windows().to_vec(),
+            bookkeeping: library.bookkeeping().into_iter().collect(),
+        });
+        Self {
+            kind,
+            calls: calls.into_iter().map(|(_, call)| call).collect(),
+            servers: servers.map(|(name, _)| name.clone()).collect(),
+            databases: databases.map(|(name, _)| name.clone()).collect(),
+            libraries: libraries.collect(),
+        }
+    }
+
+    /// Returns the source of a call, if all such calls of `process` have the same one.
+    pub(crate) fn source_of(&self, process: &str, call: &NormalizedCall) -> Option<&Source> {
+        let mut sources = self
+            .calls_of(process)
+            .filter(|candidate| candidate.call.covers(call))
+            .map(|covering| covering.source.as_ref());
+        let first = sources.next()?;
+        first.filter(|_| sources.all(|source| source == first))
+    }
+
+    pub(crate) fn has_sources(&self) -> bool {
+        self.calls.iter().any(|call| call.source.is_some())
+    }
+
+    pub(crate) fn calls_of(&self, process: &str) -> impl Iterator<Item = &FlowCall> {
+        let calls = self.calls.iter();
+        calls.filter(move |call| call.process.as_str() == process)
+    }
+
+    /// Returns whether `call` uses the keys or functions of a worker library.
+    pub(crate) fn is_library_call(&self, call: &FlowCall) -> bool {
+        self.uses_library(&call.call) && !is_script(&call.call)
+    }
+
+    /// Like [`Self::is_library_call`], but also true for a script, which may be the application's.
+    pub(crate) fn uses_library(&self, call: &NormalizedCall) -> bool {
+        let mut libraries = self.libraries.iter();
+        let Some(library) = libraries.find(|library| library.dependency == call.dependency) else {
+            return false;
+        };
+        let is_own = |name: &str| library.owns(name);
+        match &call.signature {
+            Signature::Commands(commands) => {
+                let mut keys = commands
+                    .iter()
+                    .flat_map(|command| command.split(' ').skip(1))
+                    .peekable();
+                // A library's transaction also names its queue, whose key the user has chosen.
+                is_script(call) || keys.peek().is_none() || keys.any(is_own)
+            }
+            Signature::Statements(sql) => sql.strip_prefix("select ").is_some_and(is_own),
+            _ => false,
+        }
+    }
+
+    /// Returns the calls of `process` whose effect outlives a crash.
+    pub(crate) fn effects(&self, process: &str) -> Vec<&FlowCall> {
+        let calls = self.calls_of(process);
+        calls.filter(|call| call.kind != CallKind::Read).collect()
+    }
+
+    /// Returns the call of `point` and the calls of its process before it.
+    pub(crate) fn up_to(&self, point: &CrashPoint) -> Option<Vec<&FlowCall>> {
+        if point.phase != Phase::Work {
+            return None;
+        }
+        let mut calls: Vec<&FlowCall> = self.calls_of(point.process.as_str()).collect();
+        let fits = |call: &FlowCall| {
+            call.call == point.call && point.reply.is_none_or(|r| r == call.reply)
+        };
+        let matches: Vec<usize> = (0..calls.len()).filter(|at| fits(calls[*at])).collect();
+        // With several messages, the later occurrences repeat those of the first message.
+        let occurrence = (point.nth as usize).checked_sub(1)?;
+        calls.truncate(matches[occurrence.checked_rem(matches.len())?] + 1);
+        Some(calls)
+    }
+
+    /// Returns the call at which `test` injects its fault.
+    pub(crate) fn target(&self, test: &TestCase) -> Option<&FlowCall> {
+        self.up_to(test.site.crash_point()?)?.pop()
+    }
+
+    /// Returns the *position* of the fault of `test`: how many [effects](Self::effects) its process
+    /// has had by then. It is `None` if the fault is not at a call of the flow.
+    pub(crate) fn position(&self, test: &TestCase) -> Option<usize> {
+        let point = test.site.crash_point()?;
+        let mut calls = self.up_to(point)?;
+        // The first copy of a duplicated call takes effect.
+        if point.reply.is_none() && test.fault != FaultKind::Duplicated {
+            calls.pop();
+        }
+        Some(
+            calls
+                .iter()
+                .filter(|call| call.kind != CallKind::Read)
+                .count(),
+        )
+    }
+
+    /// Returns the request that any sender may have to repeat after the fault of `test`, because
+    /// it cannot know the outcome, or cannot record it.
+    pub(crate) fn repeatable_request(&self, test: &TestCase) -> Option<&FlowCall> {
+        let effects = self.effects(test.site.owner());
+        let (done, rest) = effects.split_at(self.position(test)?);
+        let target = self.target(test)?;
+        let request = match test.fault {
+            // Nothing fails in a race, so a lock would have prevented the repeat.
+            FaultKind::Race => return None,
+            // A request that has timed out may still arrive.
+            FaultKind::Hang => target,
+            _ => *done.last()?,
+        };
+        // A sender that fails on its way to the next request knows that the previous one has
+        // succeeded, and has not tried to record that.
+        let has_moved_on = test.fault.fails_call()
+            && !std::ptr::eq(target, request)
+            && rest.first().is_some_and(|next| next.kind.is_request());
+        (request.kind == CallKind::Request && !has_moved_on).then_some(request)
+    }
+
+    /// Returns the name of `call` in backticks, with its number if its process has made such a call
+    /// before.
+    pub(crate) fn quote(&self, call: &FlowCall) -> String {
+        let name = short_name(&call.call);
+        let own = self.calls_of(call.process.as_str());
+        let earlier = own.take_while(|other| !std::ptr::eq(*other, call));
+        let is_alike = |other: &&FlowCall| {
+            (other.kind == CallKind::Read) == (call.kind == CallKind::Read)
+                && short_name(&other.call) == name
+        };
+        match earlier.filter(is_alike).count() {
+            0 => format!("`{name}`"),
+            earlier => format!("`{name}` (call {})", earlier + 1),
+        }
+    }
+
+    /// Returns the work and the faults of a test in order. `hits` has the first hit of each fault.
+    /// Reads matter only in a race.
+    pub(crate) fn sequence(
+        &self,
+        (manifest, routine): (&Manifest, &Routine),
+        calls: &[AnsweredCall],
+        hits: &[Option<Hit>],
+        with_reads: bool,
+    ) -> Vec<Event> {
+        let calls = calls.iter().filter_map(|answered| {
+            let by = &answered.call.incarnation;
+            let call = &*answered.call.normalized;
+            let kind = CallKind::of(answered, manifest);
+            let mut own = self.calls_of(by.role.as_str());
+            let is_shown = match own.position(|known| known.call.covers(call)) {
+                // The first call shows that the work has started again, even if it is a read.
+                Some(at) if at == 0 || with_reads || kind != CallKind::Read => {
+                    !routine.is_idle_reply(answered)
+                        || kind != CallKind::Read && answered.kind != ReplyKind::Empty
+                }
+                Some(_) => false,
+                None if with_reads => !routine.is_idle_reply(answered),
+                None => {
+                    kind != CallKind::Read
+                        && routine.is_work(answered)
+                        && !routine.is_startup_reply(answered)
+                }
+            };
+            let (by, call) = is_shown.then(|| (by.clone(), call.clone()))?;
+            Some((time_of(answered), Event::Call { by, call, kind }))
+        });
+        let faults = hits.iter().enumerate().filter_map(|(part, hit)| {
+            let hit = hit.as_ref()?;
+            let by = hit.incarnation.clone();
+            Some((hit.at, Event::Fault { by, part }))
+        });
+        let mut events: Vec<_> = calls.take(MAX_EVENTS).chain(faults).collect();
+        events.sort_by_key(|(at, _)| *at);
+        events.into_iter().map(|(_, event)| event).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::DifferenceKind::Duplicate;
+    use crate::for_tests::{after, call, damaged, delete, flow, manifest, receive, test};
+    use crate::model::fault_kind::FaultKind::{Duplicated, Kill, LostReply, Rejected};
+
+    #[test]
+    fn tells_what_a_call_does() {
+        let sent = AnsweredCall {
+            sent: 1,
+            ..call("SEND", 0)
+        };
+        let extended = AnsweredCall {
+            kind: ReplyKind::Messages,
+            ..call("EXTEND", 0)
+        };
+        for (call, kind) in [
+            (receive(0), CallKind::Receive),
+            (delete(0), CallKind::Acknowledge),
+            (sent, CallKind::Enqueue),
+            (extended, CallKind::Read),
+            (call("select", 0), CallKind::Read),
+            (call("INSERT", 0), CallKind::Write),
+        ] {
+            assert_eq!(CallKind::of(&call, &manifest("")), kind, "{call:?}");
+        }
+    }
+
+    #[test]
+    fn position_counts_the_effects_before_the_fault() {
+        let flow = flow("receive, select, insert a, ack");
+        for (test, position) in [
+            (test(Rejected, "select"), Some(1)),
+            (test(Rejected, "insert a"), Some(1)),
+            (test(Duplicated, "insert a"), Some(2)),
+            (after(Kill, "insert a"), Some(2)),
+            (after(Kill, "other"), None),
+        ] {
+            assert_eq!(flow.position(&test), position, "{test}");
+        }
+    }
+
+    #[test]
+    fn request_is_repeatable_only_until_the_next_durable_write() {
+        let flow = flow("receive, POST /a, POST /b, select, insert a, PUT /c, ack");
+        for (test, request) in [
+            (after(Kill, "POST /a"), Some("POST /a")),
+            (after(LostReply, "POST /b"), Some("POST /b")),
+            (test(Rejected, "select"), Some("POST /b")),
+            (test(Rejected, "insert a"), Some("POST /b")),
+            (test(Rejected, "POST /b"), None),
+            (after(Kill, "insert a"), None),
+            (after(Kill, "PUT /c"), None),
+        ] {
+            let found = flow
+                .repeatable_request(&test)
+                .map(|found| found.call.to_string());
+            assert_eq!(found.as_deref(), request, "{test}");
+        }
+    }
+
+    #[test]
+    fn call_writes_only_its_own_table_or_path() {
+        let flow = flow("insert orders_log, POST /orders/{}");
+        let writes = |address| [0, 1].map(|at| flow.calls[at].writes(&damaged(Duplicate, address)));
+        assert_eq!(writes("orders_log"), [true, false]);
+        assert_eq!(writes("partner/orders/*"), [false, true]);
+        assert_eq!(
+            [writes("orders"), writes("partner/orders")],
+            [[false; 2]; 2]
+        );
+    }
+
+    #[test]
+    fn neither_a_race_nor_a_later_error_in_a_batch_excuses_a_repeat() {
+        let flow = flow("receive, POST /a, select, POST /b, insert a");
+        for (test, request) in [
+            (test(FaultKind::Race, "insert a"), None),
+            (test(Rejected, "select"), None),
+            (test(FaultKind::Hang, "POST /b"), Some("POST /b")),
+        ] {
+            let found = flow
+                .repeatable_request(&test)
+                .map(|request| request.call.to_string());
+            assert_eq!(found.as_deref(), request, "{test}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The options of an exploration.
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_run::{Keep, Shard};
+
+use crate::model::fault_kind::FaultKind;
+
+/// The number of messages for `terminate`, unless the user chose one. A worker that receives in
+/// batches then has a batch in flight.
+const DEFAULT_BATCH: u32 = 3;
+
+/// The options of an exploration.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
+pub struct Request {
+    /// The run ID.
+    pub run: String,
+    /// The number of messages that each test submits. `None` depends on the fault.
+    pub messages: Option<u32>,
+    /// The processes to test. Empty means all.
+    pub processes: Vec<RoleName>,
+    /// The faults to inject at each crash point.
+    pub fault_kinds: Vec<FaultKind>,
+    /// Whether to test every call, including those at startup and while idle, without shortcuts.
+    pub thorough: bool,
+    /// Whether to test every read and every call of a library, as `thorough` does too.
+    pub each_call: bool,
+    /// Whether to inject a fault every time its crash point is reached.
+    pub every: bool,
+    /// Whether to wait in real time, instead of skipping the time in which nothing runs.
+    pub real_time: bool,
+    /// Whether tests may start Python processes as copies of a snapshot.
+    pub fork: bool,
+    /// The maximum number of fault pairs to test. `None` disables pairs.
+    pub pairs: Option<usize>,
+    /// The ID of the only test to run.
+    pub point: Option<String>,
+    /// Whether to keep the deployment of that test running until the run is interrupted.
+    pub inspect: bool,
+    pub keep: Keep,
+    /// A time limit, measured from the end of the control runs. No new test starts after it.
+    pub until: Option<Duration>,
+    /// The number of tests to run in parallel.
+    pub jobs: NonZeroUsize,
+    pub shard: Option<Shard>,
+    pub seed: u64,
+    /// The directory for results and histories.
+    pub directory: PathBuf,
+}
+
+impl Request {
+    /// Creates the request of a plain `rehearse explore` that runs one test at a time.
+    pub fn new(run: String, directory: PathBuf) -> Self {
+        Self {
+            run,
+            messages: None,
+            processes: Vec::new(),
+            fault_kinds: FaultKind::DEFAULT.into(),
+            thorough: false,
+            each_call: false,
+            every: false,
+            real_time: false,
+            fork: true,
+            pairs: None,
+            point: None,
+            inspect: false,
+            keep: Keep::default(),
+            until: None,
+            jobs: NonZeroUsize::MIN,
+            shard: None,
+            seed: 1,
+            directory,
+        }
+    }
+
+    /// Returns the number of messages to submit in the tests of `fault`.
+    pub(crate) fn messages_for(&self, fault: FaultKind) -> u32 {
+        self.messages.unwrap_or(match fault {
+            FaultKind::Terminate if !self.every => DEFAULT_BATCH,
+            _ => 1,
+        })
+    }
+
+    /// Returns whether the run may leave out tests and use fast waits. A single test is what a user
+    /// runs to check a result, so it does neither.
+    pub(crate) fn takes_shortcuts(&self) -> bool {
+        !self.thorough && self.point.is_none()
+    }
+
+    pub(crate) fn selects(&self, role: &RoleName) -> bool {
+        self.processes.is_empty() || self.processes.contains(role)
+    }
+}

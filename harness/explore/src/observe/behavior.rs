@@ -1,0 +1,189 @@
+//! Runs the controls, and derives from them what the later stages need.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
+use rehearsal_run::{Interrupt, Scheduler, Slot};
+use tokio::sync::watch;
+
+use crate::model::error::ExploreError;
+use crate::model::flow::Flow;
+use crate::model::point::Phase;
+use crate::model::request::Request;
+use crate::model::trace::Trace;
+use crate::observe::baseline::{Baseline, Workload};
+use crate::observe::control::run_controls;
+use crate::observe::serial::run_with_stacks;
+use crate::observe::sweepers::housekeeping;
+use crate::plan::{TestPlan, kinds, merge_kinds};
+use crate::source::{self, Files};
+use crate::system::deployment::Context;
+use crate::system::timings::Timings;
+
+/// What a system does without faults.
+pub(crate) struct Behavior {
+    pub(crate) context: Context,
+    pub(crate) baseline: Baseline,
+    /// The calls of each kind of message that is tested.
+    pub(crate) flows: Vec<Flow>,
+    /// The kinds that are not tested, because they cause the same calls as another.
+    pub(crate) equivalent_kinds: Vec<String>,
+}
+
+impl Behavior {
+    pub(crate) fn observe(
+        environment: &Arc<Environment>,
+        request: &Request,
+        interrupt: &Interrupt,
+    ) -> Result<Self, ExploreError> {
+        let (context, baseline) = find_baseline(environment, request, request.fork, interrupt)?;
+        let mut behavior = Self {
+            context,
+            baseline,
+            flows: Vec::new(),
+            equivalent_kinds: Vec::new(),
+        };
+        behavior.flows = behavior.find_flows();
+        behavior.equivalent_kinds = merge_kinds(environment.manifest(), &mut behavior.flows);
+        behavior.context.housekeeping = Arc::new(housekeeping(
+            &behavior.baseline.afterward,
+            &behavior.flows[0],
+        ));
+        Ok(behavior)
+    }
+
+    pub(crate) fn flow_of(&self, kind: Option<&String>) -> &Flow {
+        let flow = self.flows.iter().find(|flow| flow.kind.as_ref() == kind);
+        flow.expect("each kind that is tested has a flow")
+    }
+
+    pub(crate) fn trace_first_message(&self, workload: &Workload) -> Trace {
+        let routine = self.context.routine();
+        let generated = &self.baseline.generated_names;
+        let trace = |run: usize| {
+            Trace::new(
+                &workload.runs[run].calls,
+                &routine,
+                generated,
+                (Phase::Work, None),
+                1,
+            )
+        };
+        trace(0).intersect(&trace(1))
+    }
+
+    /// Returns the flow of each kind of message, which is the same in all workloads of that kind.
+    fn find_flows(&self) -> Vec<Flow> {
+        let manifest = self.context.manifest();
+        let baseline = &self.baseline;
+        let flows = kinds(manifest).into_iter().filter_map(|kind| {
+            let workload = baseline
+                .workloads
+                .values()
+                .find(|workload| workload.load.kind == kind)?;
+            let trace = self.trace_first_message(workload);
+            let calls = &workload.runs[0].calls;
+            Some(Flow::new(
+                manifest,
+                kind,
+                &trace,
+                calls,
+                &baseline.libraries,
+            ))
+        });
+        flows.collect()
+    }
+
+    /// Finds the source lines of the flows of `kinds`. A failure only loses those lines.
+    pub(crate) fn find_sources(
+        &self,
+        plan: &mut TestPlan,
+        kinds: &[Option<String>],
+        interrupt: &Interrupt,
+    ) {
+        let manifest = self.context.manifest();
+        if manifest.source.as_ref().is_some_and(Vec::is_empty) {
+            return;
+        }
+        let files = Files::new(manifest);
+        let flows = self
+            .flows
+            .iter()
+            .enumerate()
+            .filter(|(_, flow)| kinds.contains(&flow.kind));
+        let jobs = flows.filter_map(|(index, flow)| {
+            let workload = self
+                .baseline
+                .workloads
+                .values()
+                .find(|workload| workload.load.kind == flow.kind)?;
+            let run = workload.serial(&[1], 0);
+            let context = self.context.careful();
+            Some((index, move |slot: &Slot| {
+                slot.block_on(run_with_stacks(&context, &run))
+            }))
+        });
+        let scheduler = Scheduler::new(self.context.request.jobs, 0);
+        for (index, result) in scheduler.run(jobs, || interrupt.is_raised()) {
+            if let Ok(Ok(Some(calls))) = result {
+                source::attach(&mut plan.flows[index], &calls, &files);
+            }
+        }
+    }
+}
+
+/// Runs the first controls. If they fail on forked processes, runs them again on fresh ones.
+fn find_baseline(
+    environment: &Arc<Environment>,
+    request: &Request,
+    may_fork: bool,
+    interrupt: &Interrupt,
+) -> Result<(Context, Baseline), ExploreError> {
+    let (sender, routine) = watch::channel(Arc::default());
+    // A shortcut would change the time that a recovery takes.
+    let may_hurry = request.takes_shortcuts() && environment.manifest().limits.recovery.is_none();
+    let context = Context {
+        environment: Arc::clone(environment),
+        request: Arc::new(request.clone()),
+        routine,
+        stride: if may_hurry {
+            Stride::Fast
+        } else {
+            Stride::Careful
+        },
+        snapshots: (may_hurry && may_fork)
+            .then(|| std::array::from_fn(|_| Arc::new(environment.snapshots()))),
+        timings: Timings::default(),
+        housekeeping: Arc::default(),
+        has_no_sweeper: false,
+    };
+    let own = context.clone();
+    let job = move |slot: &Slot| {
+        slot.block_on(async { Baseline::new(&own, run_controls(&own, &sender).await?).await })
+    };
+    match run_jobs(vec![job], interrupt)?
+        .remove(0)
+        .map_err(RehearsalError::Thread)?
+    {
+        Err(_) if context.has_forked() => find_baseline(environment, request, false, interrupt),
+        baseline => Ok((context, baseline?)),
+    }
+}
+
+/// Runs all `jobs` at once, and returns their results in order.
+pub(crate) fn run_jobs<T: Send + 'static>(
+    jobs: Vec<impl FnOnce(&Slot) -> T + Send + 'static>,
+    interrupt: &Interrupt,
+) -> Result<Vec<T>, ExploreError> {
+    let count = jobs.len();
+    let scheduler = Scheduler::new(NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN), 0);
+    let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
+    let results: BTreeMap<_, _> = results.collect();
+    if results.len() < count {
+        return Err(ExploreError::Interrupted);
+    }
+    let results = results.into_values().collect::<Result<_, _>>();
+    Ok(results.map_err(RehearsalError::Thread)?)
+}

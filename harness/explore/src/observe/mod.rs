@@ -1,0 +1,8 @@
+//! Runs the system without faults, to learn its calls and the state in which it must end.
+
+pub(crate) mod baseline;
+pub(crate) mod behavior;
+pub(crate) mod control;
+pub(crate) mod late;
+pub(crate) mod serial;
+pub(crate) mod sweepers;

@@ -1,0 +1,554 @@
+//! Fault-free runs.
+//!
+//! Each has one instance of every process and gets one message at a time, and each delivery waits
+//! for the job or request before it, so no race can affect it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::{join_all, try_join_all};
+use nix::sys::signal::Signal;
+use rehearsal_checker::history::Conclusion;
+use rehearsal_core::ids::Incarnation;
+use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Passed, Reason, RehearsalError};
+use rehearsal_manifest::{Manifest, Restart};
+
+use crate::compare::State;
+use crate::judge::classify::{Assessment, Rejection};
+use crate::judge::finish::{Pace, is_only_delayed};
+use crate::judge::health::Symptoms;
+use crate::judge::horizon::{Age, horizon};
+use crate::model::error::ExploreError;
+use crate::model::mark::Mark;
+use crate::model::outcome::ReasonId;
+use crate::model::point::Load;
+use crate::observe::late::LateWork;
+use crate::source::TracedCall;
+use crate::system::activity::longest_pause;
+use crate::system::deployment::{Context, Deployment};
+use crate::system::inject::kill_if_slow_to_exit;
+use crate::system::timings::Part;
+
+/// The second run starts its workload later, so that timestamps in whole seconds differ too.
+const STAGGER: Duration = Duration::from_secs(1);
+
+/// The result of one fault-free run.
+#[derive(Clone)]
+pub(crate) struct FaultFree {
+    pub(crate) state: State,
+    /// The state after each of the [extra](Serial::extra) messages that the system has accepted.
+    pub(crate) later: Vec<State>,
+    /// In the runs for a race: the state after the first message.
+    pub(crate) earlier: Option<State>,
+    /// The states that the system went through during [`Serial::age`].
+    pub(crate) aged: Vec<State>,
+    /// The calls that were made for the first message.
+    pub(crate) calls: Vec<AnsweredCall>,
+    /// The calls that were made for the second one.
+    pub(crate) next_calls: Vec<AnsweredCall>,
+    /// See [`Serial::late`].
+    pub(crate) late: Vec<(Option<String>, LateWork)>,
+    /// Whether a delayed message was still in a queue at the end.
+    pub(crate) leaves_delayed: bool,
+    /// The signs that the job of the first message has failed.
+    pub(crate) symptoms: Symptoms,
+    /// Whether the run has had a long wait. A process that exits then may only have timed out in a leap.
+    pub(crate) has_aged: bool,
+    assessment: Assessment,
+    /// Whether a message was submitted twice on purpose, which the checker's rules do not expect.
+    is_repeat: bool,
+}
+
+impl FaultFree {
+    /// See [`Pace::longest_pause`].
+    pub(crate) fn longest_pause(&self, context: &Context) -> Duration {
+        longest_pause(
+            &self.calls,
+            &context.routine(),
+            pause_limit(context.manifest(), !self.late.is_empty()),
+        )
+    }
+
+    /// Returns the result that the run has if its first extra message counts as part of its load.
+    pub(crate) fn with_next_message(&self) -> Option<Self> {
+        let (state, later) = self.later.split_first()?;
+        Some(Self {
+            state: state.clone(),
+            later: later.to_vec(),
+            ..self.clone()
+        })
+    }
+}
+
+/// The time until late work says nothing about how fast a job is, so it is not a pause.
+fn pause_limit(manifest: &Manifest, has_late_work: bool) -> Duration {
+    if has_late_work {
+        manifest.limits.observe
+    } else {
+        Duration::MAX
+    }
+}
+
+/// The description of one fault-free run.
+#[derive(Clone)]
+pub(crate) struct Serial {
+    pub(crate) load: Load,
+    /// The numbers of the messages, in the order of submission.
+    pub(crate) order: Vec<u32>,
+    /// The number of further messages to submit after the state has been read.
+    pub(crate) extra: u32,
+    /// Whether to restart all processes before the last message of `order`.
+    pub(crate) has_restart: bool,
+    /// See [`Context::plan`].
+    pub(crate) variant: u8,
+    /// How long the system must be silent after each message.
+    pub(crate) observe: Duration,
+    /// The late work of each kind of message that has any.
+    pub(crate) late: Vec<(Option<String>, LateWork)>,
+    /// Whether all late work is awaited after the last message, instead of after its own.
+    pub(crate) defers_late_work: bool,
+    /// If set, this much time is skipped at the end.
+    pub(crate) age: Option<(Age, Pace)>,
+}
+
+/// The deployment of one control run.
+pub(crate) struct Setup {
+    pub(crate) name: String,
+    load: Load,
+    /// The number of messages to declare.
+    messages: u32,
+    variant: u8,
+    has_stacks: bool,
+}
+
+pub(crate) fn idle_setup(name: &str, variant: u8) -> Setup {
+    Setup {
+        name: name.to_owned(),
+        load: Load::default(),
+        messages: 0,
+        variant,
+        has_stacks: false,
+    }
+}
+
+/// Runs more fault-free runs, after the routine is known.
+pub(crate) async fn run_serial(
+    context: &Context,
+    runs: &[Serial],
+) -> Result<Vec<FaultFree>, ExploreError> {
+    let _timer = context.timings.begin(Part::FurtherControls);
+    let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
+    let results = submit_all(&deployments, runs).await;
+    end_all(context.manifest(), deployments, results).await
+}
+
+/// Runs each of `runs` on its deployment.
+pub(crate) async fn submit_all(
+    deployments: &[Deployment],
+    runs: &[Serial],
+) -> Result<Vec<FaultFree>, RehearsalError> {
+    try_join_all(deployments.iter().map(Deployment::wait_until_steady)).await?;
+    // Each deployment has its own clock, so the stagger needs a common start.
+    let start = deployments.iter().map(|deployment| deployment.now()).max();
+    let results = deployments.iter().zip(runs).map(async |(deployment, run)| {
+        let stagger = STAGGER * u32::from(run.variant == 1);
+        deployment
+            .pass(start.map_or(stagger, |start| (start + stagger) - deployment.now()))
+            .await;
+        run.submit(deployment).await
+    });
+    try_join_all(results).await
+}
+
+/// Makes `run` with processes that record the stack of each call. Returns `None` if anything goes
+/// wrong, because the hooks may be the cause.
+pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<Vec<TracedCall>> {
+    let _timer = context.timings.begin(Part::SourceLines);
+    let mut setup = run.setup();
+    setup.name = setup.name.replace("fault-free", "source-lines");
+    setup.has_stacks = true;
+    let deployment = start_all(context, std::iter::once(setup))
+        .await
+        .ok()?
+        .pop()?;
+    let submitted = async {
+        deployment.wait_until_steady().await?;
+        run.submit(&deployment).await
+    };
+    let work = submitted.await.ok().map(|result| result.calls);
+    let traced = work.map(|work| trace(&deployment, &work));
+    deployment.end(Conclusion::Passed, Vec::new()).await;
+    traced
+}
+
+/// Returns the calls up to the end of `work`, each with its stacks.
+fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
+    let mut answered = deployment.calls().answered.clone();
+    answered.sort_by_key(|answered| answered.call.id);
+    let mut by_process: BTreeMap<&Incarnation, Vec<_>> = BTreeMap::new();
+    for AnsweredCall { call, .. } in &answered {
+        by_process
+            .entry(&call.incarnation)
+            .or_default()
+            .push(call.id);
+    }
+    let stacks = by_process
+        .iter()
+        .flat_map(|(process, calls)| deployment.rehearsal().stacks(process, calls));
+    let mut stacks: BTreeMap<_, _> = stacks.collect();
+    let work: BTreeSet<_> = work.iter().map(|answered| answered.call.id).collect();
+    let traced = answered
+        .iter()
+        .filter(|answered| Some(&answered.call.id) <= work.last())
+        .map(|answered| TracedCall {
+            process: answered.call.incarnation.role.clone(),
+            call: (*answered.call.normalized).clone(),
+            reply: answered.kind,
+            stacks: stacks.remove(&answered.call.id).unwrap_or_default(),
+            is_work: work.contains(&answered.call.id),
+            receives: answered.received > 0,
+            settles: answered.settled > 0,
+        });
+    traced.collect()
+}
+
+impl Serial {
+    /// Describes a run that submits the messages of `load` in their natural order.
+    pub(crate) fn new(load: &Load, variant: u8, observe: Duration) -> Self {
+        Self {
+            load: load.clone(),
+            order: (1..=load.messages).collect(),
+            extra: 0,
+            has_restart: false,
+            variant,
+            observe,
+            late: Vec::new(),
+            // The second message of a race does not wait for it either.
+            defers_late_work: load.is_race,
+            age: None,
+        }
+    }
+
+    fn count(&self) -> u32 {
+        self.order.iter().copied().max().unwrap_or_default()
+    }
+
+    pub(crate) fn setup(&self) -> Setup {
+        let order: Vec<String> = self
+            .order
+            .iter()
+            .map(|number| format!("M{number}"))
+            .collect();
+        let order = match &order[..] {
+            // The name becomes a directory, so it must stay short with many messages.
+            [first, second, third, _, _, ..] => {
+                format!("{first}-{second}-{third}-of-{}", order.len())
+            }
+            order => order.join("-"),
+        };
+        let race = self.load.is_race.then(|| "race".to_owned());
+        let parts = [&self.load.kind, &self.load.against, &race]
+            .into_iter()
+            .flatten();
+        let parts: Vec<String> = parts
+            .map(|part| part.replace(|c: char| !c.is_alphanumeric(), "_") + "-")
+            .collect();
+        Setup {
+            name: format!("fault-free-{}{order}-{}", parts.concat(), self.variant + 1),
+            load: self.load.clone(),
+            messages: self.count() + self.extra,
+            variant: self.variant,
+            has_stacks: false,
+        }
+    }
+
+    async fn submit(&self, deployment: &Deployment) -> Result<FaultFree, RehearsalError> {
+        let mut client = Client {
+            run: self,
+            deployment,
+            pace: Pace {
+                observe: self.observe,
+                longest_pause: Duration::ZERO,
+            },
+            calls: Vec::new(),
+            assessment: Assessment::default(),
+            leaves_delayed: false,
+        };
+        let mut symptoms = Symptoms::default();
+        let mut earlier = None;
+        deployment.set_up().await?;
+        for (index, number) in self.order.iter().enumerate() {
+            if self.has_restart && index + 1 == self.order.len() {
+                restart_all(deployment, false).await?;
+            }
+            if let Some(rejection) = client.process(*number).await? {
+                client.assessment.add_rejection(&rejection);
+                break;
+            }
+            if index == 0 {
+                symptoms.exceptions = deployment.exceptions();
+                symptoms.dead_letters = deployment.dead_letters().await?;
+                if self.load.is_race {
+                    earlier = Some(deployment.state().await?);
+                }
+            }
+            if !client.assessment.is_empty() {
+                break;
+            }
+        }
+        let state = deployment.state().await?;
+        let mut later = Vec::new();
+        // Late work that falls among the extra messages would not be recognized.
+        let may_be_late = self.late.is_empty()
+            && deployment.is_skipping()
+            && (client.leaves_delayed
+                || deployment.activity(|activity| activity.has_silent_process()));
+        let extra = if may_be_late && self.variant < 2 && self.count() == 1 {
+            0
+        } else {
+            self.extra
+        };
+        for number in self.count() + 1..=self.count() + extra {
+            // The user did not ask for this message, so the fixtures may not allow its submission.
+            if !client.assessment.is_empty() || client.process(number).await?.is_some() {
+                break;
+            }
+            later.push(deployment.state().await?);
+        }
+        let mut aged = Vec::new();
+        if let Some(mut wait) = self
+            .age
+            .and_then(|(age, pace)| deployment.begin_wait(age, pace, true))
+        {
+            while wait.next().await == Passed::Activity {
+                aged.push(deployment.state().await?);
+            }
+            aged.push(deployment.state().await?);
+        }
+        if client.assessment.is_empty() && later.len() == extra as usize {
+            deployment.rehearsal().record_idle().await?;
+        }
+        let mut calls = client.calls.into_iter();
+        Ok(FaultFree {
+            state,
+            later,
+            earlier,
+            aged,
+            calls: calls.next().unwrap_or_default(),
+            next_calls: calls.next().unwrap_or_default(),
+            late: self.late.clone(),
+            leaves_delayed: client.leaves_delayed,
+            symptoms,
+            has_aged: deployment.has_hurried(),
+            assessment: client.assessment,
+            is_repeat: self.order.len() > self.count() as usize,
+        })
+    }
+}
+
+/// Submits the messages of one fault-free run.
+struct Client<'a> {
+    run: &'a Serial,
+    deployment: &'a Deployment,
+    pace: Pace,
+    /// The calls for each message so far.
+    calls: Vec<Vec<AnsweredCall>>,
+    assessment: Assessment,
+    leaves_delayed: bool,
+}
+
+impl Client<'_> {
+    /// Submits a message, and waits for its work.
+    async fn process(&mut self, number: u32) -> Result<Option<Rejection>, RehearsalError> {
+        let deployment = self.deployment;
+        let first = deployment.calls().answered.len();
+        if let Some(rejection) = deployment.submit(number).await? {
+            return Ok(Some(rejection));
+        }
+        // The pauses show at the first message. The others need to be watched only that long.
+        let pause = if self.calls.is_empty() {
+            self.run.observe
+        } else {
+            self.pace.message_pause()
+        };
+        let has_late_work = !self.run.late.is_empty();
+        if has_late_work {
+            deployment
+                .watch(async |_, quiet| Ok(quiet >= pause))
+                .await?;
+        }
+        if !(has_late_work && self.run.defers_late_work) || self.run.order.last() == Some(&number) {
+            self.await_late_work(number, first).await;
+            self.finish(pause).await?;
+        }
+        let calls = deployment.calls().answered[first..].to_vec();
+        if self.calls.is_empty() {
+            let limit = pause_limit(deployment.manifest(), has_late_work);
+            self.pace.longest_pause = longest_pause(&calls, &deployment.routine(), limit);
+        }
+        self.calls.push(calls);
+        Ok(None)
+    }
+
+    /// Skips time until the late work of a message is done. Its calls begin at the index `first`.
+    async fn await_late_work(&self, number: u32, first: usize) {
+        let deployment = self.deployment;
+        for (kind, late) in &self.run.late {
+            if self.run.defers_late_work || kind.as_deref() == self.run.load.kind_of(number) {
+                // The last call can also occur earlier, as with the first of two reminders.
+                deployment.skip_until(late.delay, self.pace, || false).await;
+                let is_done = || late.is_among(&deployment.calls().answered[first..]);
+                deployment
+                    .skip_until(horizon(deployment.manifest()), self.pace, is_done)
+                    .await;
+            }
+        }
+    }
+
+    /// Waits until no work has been done for `pause`.
+    async fn finish(&mut self, pause: Duration) -> Result<(), RehearsalError> {
+        let deployment = self.deployment;
+        let is_done = async |pending: &[Reason], quiet| {
+            self.leaves_delayed = pending.iter().any(is_only_delayed);
+            // With a clock, the search for late work finds what a timer brings.
+            let is_idle = if deployment.is_skipping() {
+                // A job in flight may only be slow, and its pauses set the pace of the tests.
+                pending.iter().all(|reason| {
+                    is_only_delayed(reason)
+                        && !matches!(reason, Reason::Queue { in_flight: 1.., .. })
+                })
+            } else {
+                // A relay with a slow timer has done nothing yet, although the work is not finished.
+                pending.is_empty()
+                    && !(self.calls.is_empty()
+                        && deployment.activity(|activity| activity.has_silent_process()))
+            };
+            Ok(is_idle && quiet >= pause)
+        };
+        let unfinished = tokio::select! {
+            watched = deployment.watch(is_done) => watched?,
+            crash_loop = deployment.rehearsal().wait_for_crash_loop() => {
+                self.assessment.add(Mark::Stuck, ReasonId::UnfinishedWork, crash_loop.to_string());
+                None
+            }
+        };
+        if let Some(mut unfinished) = unfinished {
+            self.leaves_delayed = unfinished.reasons.iter().any(is_only_delayed);
+            unfinished.reasons.retain(|reason| !is_only_delayed(reason));
+            self.assessment
+                .add_unfinished(&unfinished, None, deployment.manifest());
+        }
+        Ok(())
+    }
+}
+
+pub(crate) async fn start_all(
+    context: &Context,
+    setups: impl Iterator<Item = Setup>,
+) -> Result<Vec<Deployment>, RehearsalError> {
+    let starting = setups.map(
+        async |Setup {
+                   name,
+                   load,
+                   messages,
+                   variant,
+                   has_stacks,
+               }| {
+            let mut plan = context.plan(&load, messages, variant);
+            plan.set_delivery_order(DeliveryOrder::Serial);
+            if has_stacks {
+                plan.enable_stacks();
+            }
+            for (role, process) in &context.manifest().processes {
+                plan.set_instances(role.clone(), process.instances.min(1));
+            }
+            context
+                .start(&name, &format!("control run {name}"), (&plan, &load))
+                .await
+        },
+    );
+    let mut deployments = Vec::new();
+    let mut failure = None;
+    // Starting more deployments than there are cores can make a heavy process miss `ready_within`.
+    let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+    let starting = futures::stream::iter(starting).buffered(cores.get());
+    for result in starting.collect::<Vec<_>>().await {
+        match result {
+            Ok(deployment) => deployments.push(deployment),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    let Some(error) = failure else {
+        return Ok(deployments);
+    };
+    let ending = deployments.into_iter();
+    join_all(ending.map(|deployment| deployment.end(Conclusion::Error, vec![error.to_string()])))
+        .await;
+    Err(error)
+}
+
+/// Ends the fault-free runs, and checks that they passed.
+pub(crate) async fn end_all(
+    manifest: &Manifest,
+    deployments: Vec<Deployment>,
+    results: Result<Vec<FaultFree>, RehearsalError>,
+) -> Result<Vec<FaultFree>, ExploreError> {
+    let ending = deployments
+        .into_iter()
+        .enumerate()
+        .map(|(index, deployment)| match &results {
+            Ok(results) => {
+                let assessment = &results[index].assessment;
+                deployment.end(assessment.mark().conclusion(), assessment.describe())
+            }
+            Err(error) => deployment.end(Conclusion::Error, vec![error.to_string()]),
+        });
+    let ended = join_all(ending).await;
+    let refusals = ended.iter().flat_map(|run| run.refusals.iter().cloned());
+    let refusals = Vec::from_iter(refusals.collect::<BTreeSet<_>>());
+    let mut results = results.map_err(|error| error.after(&refusals))?;
+    for (result, ended) in results.iter_mut().zip(ended) {
+        if !result.is_repeat {
+            result.assessment.add_check(&ended.check, result.has_aged);
+        }
+        if result.assessment.mark() != Mark::Survived {
+            let mut reasons = result.assessment.describe();
+            let exception = result.symptoms.exceptions.last();
+            reasons.extend(exception.map(|trace| trace.explain(manifest, &result.calls)));
+            return Err(ExploreError::FailsWithoutFaults {
+                mark: result.assessment.mark(),
+                reasons,
+                history: ended.history,
+            });
+        }
+    }
+    Ok(results)
+}
+
+/// Restarts every process with SIGKILL, and with SIGTERM too if `graceful`. Returns the state after
+/// each restart.
+pub(crate) async fn restart_all(
+    deployment: &Deployment,
+    graceful: bool,
+) -> Result<Vec<State>, RehearsalError> {
+    let mut states = Vec::new();
+    let signals = [Some(Signal::SIGKILL), graceful.then_some(Signal::SIGTERM)];
+    for signal in signals.into_iter().flatten() {
+        let mut processes = deployment.rehearsal().incarnations();
+        processes.retain(|process| {
+            deployment.manifest().processes[&process.role].restart != Restart::Never
+        });
+        try_join_all(processes.iter().map(async |process| {
+            let rehearsal = deployment.rehearsal();
+            rehearsal.signal_one(process.clone(), signal).await?;
+            kill_if_slow_to_exit(deployment, process).await
+        }))
+        .await?;
+        deployment.disturb();
+        deployment.wait_until_steady().await?;
+        states.push(deployment.state().await?);
+    }
+    Ok(states)
+}

@@ -1,0 +1,560 @@
+//! Chooses the calls at which a race test holds an actor, and names the pattern of a race.
+//!
+//! An *actor* is one delivery or request while it runs. Holding it before a call is useful only if
+//! that call and an earlier one both conflict with another actor. Any other hold gives the same
+//! result as a serial order, or as a hold at the next call that does conflict.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
+use rehearsal_core::sql::may_write;
+use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::presets::Shape;
+
+use crate::compare::{Difference, DifferenceKind, Direction, REPLIES};
+use crate::model::effects::updates;
+use crate::model::flow::{CallKind, Event, Flow, FlowCall};
+use crate::model::point::CrashPoint;
+use crate::model::trace::Trace;
+
+/// The state that a call uses in its dependency.
+struct Access {
+    /// The names of tables, keys or routes. `None` means that the call may use any.
+    names: Option<BTreeSet<String>>,
+    writes: bool,
+}
+
+impl Access {
+    fn of(call: &FlowCall) -> Option<Self> {
+        let (names, writes) = match (&call.call.signature, call.kind) {
+            (
+                Signature::Action {
+                    action,
+                    queue: bucket,
+                },
+                kind,
+            ) if is_object_action(action) => (
+                Some(bucket.iter().cloned().collect()),
+                kind != CallKind::Read,
+            ),
+            // A queue orders these itself, and the order of such requests is not compared.
+            (_, CallKind::Receive | CallKind::Take | CallKind::Request)
+            | (Signature::Action { .. }, _)
+            | (Signature::Commands(_), CallKind::Acknowledge | CallKind::Enqueue) => return None,
+            (Signature::Statements(sql) | Signature::Commit(sql), _) => {
+                // A statement in an open transaction is not durable yet, but it is a write.
+                let mut statements = sql.split("; ").filter(|statement| !statement.is_empty());
+                if statements.clone().any(calls_function) {
+                    (None, true)
+                } else {
+                    (Some(tables(sql)), statements.any(may_write))
+                }
+            }
+            (Signature::Commands(commands), kind) => {
+                let keys = commands
+                    .iter()
+                    .flat_map(|command| command.split(' ').skip(1));
+                let is_script = commands.iter().any(|command| command.starts_with("EVAL"));
+                let keys = (!is_script).then(|| keys.map(str::to_owned).collect());
+                (keys, kind != CallKind::Read)
+            }
+            (Signature::Request { path, .. }, kind) => {
+                (Some([path.clone()].into()), kind != CallKind::Read)
+            }
+        };
+        let is_empty = names.as_ref().is_some_and(BTreeSet::is_empty);
+        (!is_empty).then_some(Self { names, writes })
+    }
+}
+
+fn is_object_action(action: &str) -> bool {
+    rehearsal_manifest::protocol::all()
+        .any(|protocol| protocol.has_objects() && protocol.actions().contains(&action))
+}
+
+/// Returns the tables that a normalized statement names. An extra word only causes an extra test.
+fn tables(sql: &str) -> BTreeSet<String> {
+    let words: Vec<&str> = sql
+        .split([' ', '(', ')', ';', ','])
+        .filter(|word| !word.is_empty())
+        .collect();
+    let pairs = words.windows(2);
+    let names =
+        pairs.filter(|pair| matches!(pair[0], "from" | "into" | "update" | "join" | "using"));
+    // `on conflict do update set` and `for update skip locked` name no table.
+    let names = names.filter(|pair| !matches!(pair[1], "set" | "skip" | "nowait" | "of"));
+    let unqualified = names.filter_map(|pair| pair[1].rsplit('.').next());
+    unqualified.map(str::to_owned).collect()
+}
+
+/// Returns whether the result can depend on the order of two calls.
+fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
+    let Some((first, second)) = Access::of(one).zip(Access::of(other)) else {
+        return false;
+    };
+    let names = first.names.zip(second.names);
+    one.call.dependency == other.call.dependency
+        && (first.writes || second.writes)
+        && names.is_none_or(|(first, second)| !first.is_disjoint(&second))
+}
+
+/// Returns the call at `point`, and the calls that its actor makes before it.
+fn actor<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<(&'f FlowCall, Vec<&'f FlowCall>)> {
+    let mut calls = flow.up_to(point)?;
+    let held = calls.pop()?;
+    let start = calls.iter().rposition(|call| call.kind.is_delivery());
+    Some((held, calls.split_off(start.unwrap_or_default())))
+}
+
+/// Returns whether to hold the actor of `flow` before the call at `point` while `other` runs.
+pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
+    let Some((held, earlier)) = actor(flow, point).filter(|_| point.reply.is_none()) else {
+        return false;
+    };
+    // A worker library makes dozens of calls for each job, and is built for several workers.
+    let is_job = earlier.iter().any(|call| call.kind.is_delivery());
+    // Every action enqueues through the same keys, which does not make two of them conflict.
+    let trusts_library = is_job || flow.kind != other.kind;
+    let conflicts = |call: &FlowCall| {
+        !(trusts_library && flow.is_library_call(call))
+            && other
+                .calls
+                .iter()
+                .any(|other_call| conflict(call, other_call))
+    };
+    // The test of an action against itself also lets the jobs of one message overtake each other.
+    let jobs = flow
+        .calls
+        .iter()
+        .filter(|call| call.kind.is_delivery())
+        .count();
+    let has_siblings = flow.kind == other.kind
+        && earlier
+            .iter()
+            .any(|call| call.kind == CallKind::Enqueue || call.kind.is_delivery() && jobs > 1);
+    // After a write upstream, the hold is one for `is_queued_hold`.
+    let may_be_stale = flow.kind != other.kind
+        && copied_read(flow, point).is_some_and(conflicts)
+        && upstream(flow, point).all(|call| is_read(call) || !conflict(call, held));
+    conflicts(held) && (has_siblings || may_be_stale || earlier.iter().any(|call| conflicts(call)))
+}
+
+/// Returns whether a hold at `point` stands for a job that waits in its queue while `other` runs:
+/// the job has not used their shared state yet, but the actor that enqueued it has.
+///
+/// `other` then rightly sees a state that no serial order has. See [`keep_overwrites`].
+pub(crate) fn is_queued_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
+    let conflicts = |call: &FlowCall| {
+        !flow.is_library_call(call) && other.calls.iter().any(|theirs| conflict(call, theirs))
+    };
+    flow.kind != other.kind
+        && point.reply.is_none()
+        && actor(flow, point).is_some_and(|(held, _)| conflicts(held))
+        && upstream(flow, point).any(conflicts)
+        && !is_hold(flow, point, other)
+}
+
+/// Keeps the differences that are wrong even after a [queued hold](is_queued_hold): columns that the
+/// job's first statement has overwritten without a read. `write` is that statement, if it has changed
+/// a row.
+pub(crate) fn keep_overwrites(differences: &mut Vec<Difference>, write: Option<&NormalizedCall>) {
+    // The other action has taken another path than in the serial orders.
+    let write = write.filter(|_| {
+        differences
+            .iter()
+            .all(|difference| difference.store != REPLIES)
+    });
+    differences.retain_mut(|row| {
+        row.changes.retain(|change| {
+            write.is_some_and(|call| updates(&call.signature, &row.store, &change.path))
+        });
+        !row.changes.is_empty()
+    });
+}
+
+/// Returns the calls that precede the delivery of the job at `point`.
+fn upstream<'f>(
+    flow: &'f Flow,
+    point: &CrashPoint,
+) -> impl Iterator<Item = &'f FlowCall> + use<'f> {
+    let first = actor(flow, point).and_then(|(_, earlier)| earlier.first().copied());
+    let delivery = first.filter(|call| call.kind.is_delivery());
+    flow.calls
+        .iter()
+        .take_while(move |call| delivery.is_some_and(|delivery| !std::ptr::eq(*call, delivery)))
+}
+
+/// Returns the read from which a job's arguments may have been copied: the job writes at `point`
+/// without a read of its own, and the actor that enqueued it has read that state.
+fn copied_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
+    let (held, earlier) = actor(flow, point)?;
+    if is_read(held) || earlier.iter().any(|call| conflict(call, held)) {
+        return None;
+    }
+    upstream(flow, point)
+        .filter(|call| is_read(call) && conflict(call, held))
+        .last()
+}
+
+/// Returns the writes among the startup `calls` of one process that follow a read of the same state.
+/// Two instances may both pass that check.
+pub(crate) fn checked_writes<'c>(calls: &[&'c FlowCall]) -> Vec<&'c FlowCall> {
+    let mut writes: Vec<&FlowCall> = Vec::new();
+    for (index, call) in calls.iter().enumerate() {
+        // Drivers call functions to set up each connection.
+        let names_state = Access::of(call).is_some_and(|access| access.names.is_some());
+        let is_checked = calls[..index]
+            .iter()
+            .any(|read| is_read(read) && conflict(read, call));
+        if names_state && is_checked && !writes.iter().any(|earlier| conflict(earlier, call)) {
+            writes.push(call);
+        }
+    }
+    writes
+}
+
+/// Returns whether a test's `events` prove the pattern that `first` starts: while `held` was held,
+/// another actor used the state of one of these two calls.
+pub(crate) fn is_proven(
+    (shape, first): (Shape, &FlowCall),
+    held: &FlowCall,
+    events: &[Event],
+) -> bool {
+    let mut later = events
+        .iter()
+        .skip_while(|event| !matches!(event, Event::Fault { .. }));
+    let Some(Event::Fault { by: holder, .. }) = later.next() else {
+        return false;
+    };
+    let later: Vec<&Event> = later.collect();
+    // Another thread of the same process can make the same call first.
+    let release = later.iter().rposition(|event| {
+        matches!(event, Event::Call { by, call, .. } if by == holder && held.call.covers(call))
+    });
+    let mut has_job_started = false;
+    for event in &later[..release.unwrap_or(later.len())] {
+        let Event::Call { call, kind, .. } = event else {
+            continue;
+        };
+        has_job_started |= kind.is_delivery();
+        let other = FlowCall {
+            call: call.clone(),
+            kind: *kind,
+            ..held.clone()
+        };
+        let is_proof = match shape {
+            Shape::EnqueueBeforeCommit => has_job_started && conflict(&other, held),
+            _ => conflict(&other, held) || conflict(&other, first),
+        };
+        if is_proof {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns whether `point` is before a call that an actor makes for its work, and not to get or to
+/// acknowledge its message.
+pub(crate) fn is_work(flow: &Flow, point: &CrashPoint) -> bool {
+    let held = actor(flow, point).filter(|_| point.reply.is_none());
+    held.is_some_and(|(call, _)| Access::of(call).is_some() || call.kind == CallKind::Request)
+}
+
+/// Returns the writes that only one fault-free run made, to a table or a route that their process
+/// otherwise leaves alone. Other irregular calls, such as the renewal of a lease, depend on timing
+/// even in a correct system.
+pub(crate) fn unstable_calls(trace: &Trace) -> BTreeSet<NormalizedCall> {
+    let written = |point: &CrashPoint| match &point.call.signature {
+        Signature::Statements(sql) if sql.split("; ").any(may_write) => tables(sql),
+        Signature::Request { method, path } if method != "GET" => [path.clone()].into(),
+        _ => BTreeSet::new(),
+    };
+    let is_unstable = |point: &&CrashPoint| {
+        let regular = trace.steps.iter().map(|step| &step.point);
+        let regular = regular
+            .filter(|other| other.process == point.process)
+            .flat_map(written);
+        !written(point).is_subset(&regular.collect())
+    };
+    let points = trace.irregular.iter().filter(|point| point.reply.is_none());
+    // Tables whose names are generated differ in every run.
+    let points = points.filter(|point| point.call.generalized() == point.call);
+    points
+        .filter(is_unstable)
+        .map(|point| point.call.clone())
+        .collect()
+}
+
+pub(crate) fn is_write(call: &FlowCall) -> bool {
+    Access::of(call).is_some_and(|access| access.writes)
+}
+
+pub(crate) fn is_read(call: &FlowCall) -> bool {
+    Access::of(call).is_some_and(|access| !access.writes)
+}
+
+/// Returns the last read that the actor makes before the call at `point`.
+pub(crate) fn last_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
+    let (_, earlier) = actor(flow, point)?;
+    earlier.into_iter().rfind(|call| is_read(call))
+}
+
+/// Returns the pattern of the race that a hold at `point` has exposed, with the call that starts it.
+/// `difference` is its damage.
+pub(crate) fn pattern<'f>(
+    flow: &'f Flow,
+    point: &CrashPoint,
+    difference: &Difference,
+) -> Option<(Shape, &'f FlowCall)> {
+    let (held, earlier) = actor(flow, point)?;
+    let last = |fits: &dyn Fn(&FlowCall) -> bool| earlier.iter().copied().rfind(|call| fits(call));
+    let is_elsewhere = |call: &FlowCall| {
+        call.call.dependency != held.call.dependency
+            || flow.databases.contains(&call.call.dependency)
+    };
+    if let Some(enqueue) = last(&|call| call.kind == CallKind::Enqueue && is_elsewhere(call))
+        .filter(|_| is_write(held))
+    {
+        return Some((Shape::EnqueueBeforeCommit, enqueue));
+    }
+    if let Some(read) = copied_read(flow, point)
+        && difference.kind == DifferenceKind::Changed
+        && held.writes(difference)
+    {
+        return Some((Shape::StaleArgument, read));
+    }
+    let same_read = last(&|call| is_read(call) && call.writes(difference));
+    let read = same_read.or_else(|| last_read(flow, point))?;
+    let shape = match difference.kind {
+        DifferenceKind::Changed if difference.direction() == Direction::TooMuch => {
+            Shape::CheckThenAct
+        }
+        // Only a transaction hides a write from the other actor.
+        DifferenceKind::Missing if !flow.databases.contains(&held.call.dependency) => {
+            Shape::CheckThenAct
+        }
+        DifferenceKind::Changed if same_read.is_some() && held.writes(difference) => {
+            Shape::LostUpdate
+        }
+        DifferenceKind::Changed if held.writes(difference) => Shape::StaleOverwrite,
+        DifferenceKind::Duplicate | DifferenceKind::Unexpected => Shape::CheckThenAct,
+        // Each actor has missed the other's write, so neither took the last step.
+        DifferenceKind::Missing
+            if same_read.is_none() || difference.store_kind != StoreKind::Table =>
+        {
+            Shape::WriteSkew
+        }
+        _ => return None,
+    };
+    Some((shape, read))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::DifferenceKind::{Changed, Missing, Unexpected};
+    use crate::for_tests::{
+        call, damaged, failed, flow, normalized, routine, status, test, then_calls,
+    };
+    use crate::model::fault_kind::FaultKind::Race;
+    use crate::model::flow::UsedLibrary;
+    use crate::model::point::Phase;
+    use crate::model::trace::GeneratedNames;
+
+    fn point(call: &str) -> CrashPoint {
+        test(Race, call).site.crash_point().unwrap().clone()
+    }
+
+    fn holds(calls: &str, other: Option<&str>) -> String {
+        let own = flow(calls);
+        let other = other.map_or_else(
+            || own.clone(),
+            |other_calls| Flow {
+                kind: Some(String::new()),
+                ..flow(other_calls)
+            },
+        );
+        let holds = calls
+            .split(", ")
+            .filter(|call| is_hold(&own, &point(call), &other));
+        holds.collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn holds_only_between_calls_that_conflict() {
+        let job = "receive, select from a, select from b, POST /c, update a, ack";
+        assert_eq!(holds(job, None), "update a");
+        assert_eq!(
+            holds(job, Some("update b, insert into a")),
+            "select from b, update a"
+        );
+        assert_eq!(holds(job, Some("select from b, update z")), "");
+        assert_eq!(holds("receive, insert into a, ack", None), "");
+    }
+
+    #[test]
+    fn job_is_not_held_at_the_calls_of_its_library() {
+        let mut own =
+            flow("receive, select courier_fetch (?), update a, select courier_finish (?)");
+        let holds = |own: &Flow| {
+            ["update a", "select courier_finish (?)"].map(|call| is_hold(own, &point(call), own))
+        };
+        assert_eq!(holds(&own), [true, true]);
+        own.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "database".into(),
+            windows: Vec::new(),
+            bookkeeping: Vec::new(),
+        });
+        assert_eq!(holds(&own), [false, false]);
+    }
+
+    #[test]
+    fn function_may_use_any_table() {
+        assert_eq!(
+            holds("select from a, update b", Some("select repair (?)")),
+            "update b"
+        );
+    }
+
+    #[test]
+    fn holds_a_request_after_it_has_enqueued_its_job() {
+        assert_eq!(holds("send, insert into a", None), "insert into a");
+        assert_eq!(holds("insert into a, send", None), "");
+    }
+
+    #[test]
+    fn irregular_write_is_unstable_unless_its_table_is_always_written() {
+        let unstable = |calls: &[&str]| {
+            let trace = |calls: &[&str]| {
+                let calls: Vec<_> = (300..)
+                    .step_by(2)
+                    .zip(calls)
+                    .map(|(at, name)| call(name, at))
+                    .collect();
+                Trace::new(
+                    &calls,
+                    &routine(),
+                    &GeneratedNames::default(),
+                    (Phase::Work, None),
+                    1,
+                )
+            };
+            unstable_calls(&trace(calls).intersect(&trace(&["update a set x"]))).len()
+        };
+        assert_eq!(unstable(&["update a set x", "update b set x"]), 1);
+        assert_eq!(
+            unstable(&["update a set x", "update a set heartbeat", "select from b"]),
+            0
+        );
+    }
+
+    #[test]
+    fn finds_the_tables_of_a_statement() {
+        let sql =
+            "insert into app.a (x) select x from b join c on ? on conflict do update set x = ?";
+        assert_eq!(Vec::from_iter(tables(sql)), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn names_each_pattern() {
+        for (calls, kind, state, expected) in [
+            (
+                "select from a, update a",
+                Changed,
+                "a",
+                Some(Shape::LostUpdate),
+            ),
+            (
+                "select from a, PUT /b",
+                Changed,
+                "partner/b",
+                Some(Shape::StaleOverwrite),
+            ),
+            (
+                "select from a, insert into b",
+                Unexpected,
+                "b",
+                Some(Shape::CheckThenAct),
+            ),
+            (
+                "select from a, insert into a",
+                Missing,
+                "b",
+                Some(Shape::WriteSkew),
+            ),
+            (
+                "send, insert into a",
+                Changed,
+                "a",
+                Some(Shape::EnqueueBeforeCommit),
+            ),
+            ("update b, update a", Changed, "a", None),
+        ] {
+            let flow = flow(calls);
+            let held = point(calls.rsplit(", ").next().unwrap());
+            let found = pattern(&flow, &held, &damaged(kind, state));
+            assert_eq!(found.map(|(shape, _)| shape), expected, "{calls}");
+        }
+    }
+
+    #[test]
+    fn holds_a_job_that_may_save_a_copy_from_its_request() {
+        let copying = "select from a, send, receive, update a, ack";
+        assert_eq!(holds(copying, Some("update a")), "update a");
+        assert_eq!(holds(copying, Some("select from a")), "");
+        assert_eq!(holds("send, receive, update a, ack", Some("update a")), "");
+        let flow = flow(copying);
+        let found = pattern(&flow, &point("update a"), &damaged(Changed, "a"));
+        assert_eq!(found, Some((Shape::StaleArgument, &flow.calls[0])));
+    }
+
+    #[test]
+    fn a_queued_job_is_held_only_if_its_request_has_used_the_shared_state() {
+        let other = Flow {
+            kind: Some(String::new()),
+            ..flow("update a")
+        };
+        let is_held = |calls, at| is_queued_hold(&flow(calls), &point(at), &other);
+        let job = "insert into a, send, receive, select from a, update a";
+        assert!(is_held(job, "select from a"));
+        assert!(!is_held(job, "update a"));
+        assert!(!is_held(
+            "insert into b, send, receive, select from a",
+            "select from a"
+        ));
+    }
+
+    #[test]
+    fn a_queued_job_is_blamed_only_for_what_it_has_overwritten() {
+        let kept = |write: Option<&str>, other| {
+            let mut differences = vec![status("a", "old"), damaged(Missing, other)];
+            keep_overwrites(&mut differences, write.map(normalized).as_ref());
+            differences.len()
+        };
+        assert_eq!(kept(Some("update a set status = ?"), "partner/b"), 1);
+        assert_eq!(kept(Some("update a set status = ?"), REPLIES), 0);
+        assert_eq!(kept(Some("update a set name = ?"), "partner/b"), 0);
+        assert_eq!(kept(None, "partner/b"), 0);
+    }
+
+    #[test]
+    fn a_startup_races_at_the_first_write_after_each_check() {
+        let flow = flow("insert into b, select from a, select setup (?), insert into a, update a");
+        let calls: Vec<&FlowCall> = flow.calls.iter().collect();
+        assert_eq!(checked_writes(&calls), [calls[3]]);
+    }
+
+    #[test]
+    fn a_pattern_needs_the_other_actor_in_between() {
+        let flow = flow("select from a, update a");
+        let proves = |shape, calls| {
+            let events = then_calls(failed(test(Race, "update a"), &[]), calls).sequence;
+            is_proven((shape, &flow.calls[0]), &flow.calls[1], &events)
+        };
+        assert!(proves(Shape::LostUpdate, "update a"));
+        assert!(!proves(Shape::LostUpdate, "update b"));
+        assert!(proves(Shape::EnqueueBeforeCommit, "receive, select from a"));
+        assert!(!proves(Shape::EnqueueBeforeCommit, "select from a"));
+    }
+}

@@ -1,0 +1,246 @@
+//! Chooses the tests of a run that is not `--thorough`, and the order of all tests.
+//!
+//! | Call | Tested with |
+//! |---|---|
+//! | A write, a request or an enqueue | Every fault |
+//! | A read | One error for each actor and dependency |
+//! | A worker library's own call | The same, but for only one kind of message |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{DependencyName, RoleName};
+
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::{CallKind, Flow, FlowCall};
+use crate::model::point::{CrashPoint, TestCase};
+use crate::plan::race::{is_read, is_write};
+use crate::plan::{TestPlan, priority};
+
+/// Removes the tests that rarely show anything that the others do not.
+pub(crate) fn reduce(plan: &mut TestPlan) {
+    let mut selection = Selection::default();
+    let all = std::mem::take(&mut plan.tests);
+    let mut is_kept: Vec<bool> = all
+        .iter()
+        .map(|test| selection.admit(test, plan.flow_of(test)))
+        .collect();
+    // A fault that was asked for must be tried on each process, even on one that only reads.
+    let subject = |index: usize| (all[index].fault, all[index].site.owner());
+    let mut tried: BTreeSet<_> = (0..all.len())
+        .filter(|index| is_kept[*index])
+        .map(subject)
+        .collect();
+    for (index, is_kept) in is_kept.iter_mut().enumerate().rev() {
+        *is_kept |= tried.insert(subject(index));
+    }
+    for (test, is_kept) in all.into_iter().zip(is_kept) {
+        if is_kept {
+            plan.tests.push(test);
+        } else {
+            plan.coverage.left_out += 1;
+        }
+    }
+}
+
+/// A request or job: its kind of message, its process, and the deliveries of that process so far.
+type Actor = (Option<String>, RoleName, usize);
+
+/// What the tests that were admitted so far cover.
+#[derive(Default)]
+struct Selection {
+    reads: BTreeSet<(FaultKind, Actor, DependencyName)>,
+    library_points: BTreeSet<(FaultKind, CrashPoint)>,
+}
+
+impl Selection {
+    fn admit(&mut self, test: &TestCase, flow: &Flow) -> bool {
+        let Some(point) = test.site.crash_point() else {
+            return true;
+        };
+        let calls = flow.up_to(point).unwrap_or_default();
+        let Some((target, earlier)) = calls.split_last() else {
+            return true;
+        };
+        let covered: Vec<&FlowCall> = test
+            .points()
+            .filter_map(|point| flow.up_to(point)?.pop())
+            .collect();
+        let only_reads = !covered.iter().any(|call| has_effect(call));
+        let is_uncommitted = |call: &FlowCall| call.kind == CallKind::Read && is_write(call);
+        let is_between_writes =
+            is_uncommitted(target) && earlier.last().copied().is_some_and(is_uncommitted);
+        let is_useful = match test.fault {
+            // An equal actor sees the same at the commit, and takes its locks in the same order.
+            FaultKind::Race | FaultKind::Redelivered
+                if is_between_writes && test.against.is_none() =>
+            {
+                false
+            }
+            // Two equal actors that have only read so far have not got in each other's way yet.
+            FaultKind::Race => {
+                let has_written = earlier
+                    .iter()
+                    .any(|call| has_effect(call) && !is_library(flow, call));
+                return !only_reads || has_written || test.against.is_some();
+            }
+            // The caller sees an error either way, and nothing durable has changed.
+            FaultKind::LostReply | FaultKind::Unanswered => target.kind != CallKind::Read,
+            FaultKind::Redelivered => !only_reads,
+            FaultKind::Rejected | FaultKind::LostRequest | FaultKind::Unavailable if only_reads => {
+                let deliveries = earlier
+                    .iter()
+                    .filter(|call| call.kind.is_delivery())
+                    .count();
+                let actor = (test.kind.clone(), point.process.clone(), deliveries);
+                // A call such as `PING` or `begin` only prepares a connection.
+                is_read(target)
+                    && self
+                        .reads
+                        .insert((test.fault, actor, point.call.dependency.clone()))
+            }
+            _ => true,
+        };
+        let is_shared = covered.iter().all(|call| is_library(flow, call));
+        is_useful && (!is_shared || self.library_points.insert((test.fault, point.clone())))
+    }
+}
+
+/// A write inside a transaction counts, although it is not durable yet.
+fn has_effect(call: &FlowCall) -> bool {
+    call.kind != CallKind::Read || is_write(call)
+}
+
+/// Returns whether a worker library makes `call` in the same way for every job.
+fn is_library(flow: &Flow, call: &FlowCall) -> bool {
+    match call.kind {
+        CallKind::Enqueue => false,
+        // In a database, the same transaction can hold the job's own writes.
+        CallKind::Receive | CallKind::Take | CallKind::Acknowledge
+            if !flow.databases.contains(&call.call.dependency) =>
+        {
+            flow.libraries
+                .iter()
+                .any(|library| library.dependency == call.call.dependency)
+        }
+        _ => flow.is_library_call(call),
+    }
+}
+
+/// Puts the likeliest tests first, and lets the kinds of message take turns, so that each gets its
+/// share of a run that ends early. Each test comes with its index in the plan.
+pub(crate) fn order<'f>(
+    tests: &mut Vec<(usize, TestCase)>,
+    flow_of: impl Fn(&TestCase) -> &'f Flow,
+) {
+    tests.sort_by_cached_key(|(_, test)| {
+        let flow = flow_of(test);
+        let target = flow.target(test);
+        let is_unlikely = target.is_none_or(|call| !has_effect(call) || is_library(flow, call));
+        // A client repeats a request that has failed, which repairs much of what a fault does to it.
+        let is_request = target.is_some_and(|call| flow.servers.contains(&call.process));
+        (is_unlikely, priority(test, flow), is_request)
+    });
+    let mut turns: BTreeMap<Option<String>, usize> = BTreeMap::new();
+    let mut rounds: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+    for (index, test) in tests.drain(..) {
+        let turn = turns.entry(test.kind.clone()).or_default();
+        *turn += 1;
+        rounds.entry(*turn).or_default().push((index, test));
+    }
+    tests.extend(rounds.into_values().flatten());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::{flow, test};
+    use crate::model::flow::UsedLibrary;
+
+    /// Plans `fault` at each of `calls` for each of `kinds`.
+    fn plan(fault: FaultKind, calls: &str, kinds: &[&str]) -> TestPlan {
+        let mut plan = TestPlan::default();
+        for kind in kinds {
+            let kind = Some((*kind).to_owned());
+            let tests = calls.split(", ").map(|call| TestCase {
+                kind: kind.clone(),
+                ..test(fault, call)
+            });
+            plan.tests.extend(tests);
+            let library = UsedLibrary {
+                name: "Courier".to_owned(),
+                dependency: "queue".into(),
+                windows: Vec::new(),
+                bookkeeping: Vec::new(),
+            };
+            plan.flows.push(Flow {
+                kind,
+                libraries: vec![library],
+                ..flow(calls)
+            });
+        }
+        plan
+    }
+
+    fn kept(fault: FaultKind, calls: &str, kinds: &[&str]) -> String {
+        let mut plan = plan(fault, calls, kinds);
+        let planned = plan.tests.len();
+        reduce(&mut plan);
+        assert_eq!(plan.tests.len() + plan.coverage.left_out, planned);
+        let calls = plan
+            .tests
+            .iter()
+            .flat_map(TestCase::points)
+            .map(|point| point.call.to_string());
+        calls.collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn each_actor_gets_one_error_at_a_read() {
+        let calls = "select ?, select from a, select from b, update a, receive, select from c";
+        assert_eq!(
+            kept(FaultKind::Rejected, calls, &["pay"]),
+            "select from a, update a, receive, select from c"
+        );
+        assert_eq!(
+            kept(FaultKind::LostReply, calls, &["pay"]),
+            "update a, receive"
+        );
+    }
+
+    #[test]
+    fn a_library_is_tested_for_one_kind_and_an_enqueue_for_each() {
+        assert_eq!(
+            kept(
+                FaultKind::Kill,
+                "receive, update a, send, ack",
+                &["pay", "ship"]
+            ),
+            "receive, update a, send, ack, update a, send"
+        );
+    }
+
+    #[test]
+    fn a_fault_keeps_at_least_one_test() {
+        assert_eq!(
+            kept(
+                FaultKind::LostReply,
+                "select from a, select from b",
+                &["pay"]
+            ),
+            "select from b"
+        );
+    }
+
+    #[test]
+    fn the_kinds_take_turns_and_start_with_their_own_writes() {
+        let plan = plan(
+            FaultKind::Kill,
+            "receive, update a, update b",
+            &["pay", "ship"],
+        );
+        let mut tests = plan.tests.iter().cloned().enumerate().collect();
+        order(&mut tests, |test| plan.flow_of(test));
+        let indexes: Vec<usize> = tests.iter().map(|(index, _)| *index).collect();
+        assert_eq!(indexes, [1, 4, 2, 5, 0, 3]);
+    }
+}

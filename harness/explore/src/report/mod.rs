@@ -1,0 +1,11 @@
+//! Joins outcomes into findings, explains them, and compares them with the accepted ones.
+
+pub(crate) mod diagram;
+pub(crate) mod exploration;
+pub(crate) mod finding;
+pub mod gate;
+pub(crate) mod place;
+pub(crate) mod results;
+pub(crate) mod shape;
+pub(crate) mod summary;
+pub(crate) mod wording;

@@ -1,0 +1,656 @@
+//! Recognizes the *shape* of a bug from the calls around its window, and says whose problem it is.
+//! Advice follows from the shape, so a doubtful case gets none.
+
+use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::presets::Shape;
+
+use crate::compare::{Difference, DifferenceKind, Direction};
+use crate::judge::damage::Window;
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::{CallKind, Event, Flow, FlowCall};
+use crate::model::mark::Mark;
+use crate::model::outcome::{FollowUp, Outcome, ReasonId};
+use crate::plan::race::{is_proven, last_read, pattern};
+
+/// Who can remove a finding.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Owner {
+    /// The code under test.
+    Application,
+    /// A worker library whose preset describes the window.
+    Library {
+        /// The library's name, such as `Celery`.
+        name: String,
+        /// What the library does in the window.
+        behavior: String,
+        /// The setting that closes the window.
+        fix: String,
+    },
+    /// Nobody, because the service cannot recognize a repeated request.
+    TradeOff {
+        /// The name of the dependency.
+        service: String,
+    },
+}
+
+impl Owner {
+    /// Returns `application`, `library` or `trade-off`.
+    pub fn id(&self) -> &'static str {
+        match self {
+            Self::Application => "application",
+            Self::Library { .. } => "library",
+            Self::TradeOff { .. } => "trade-off",
+        }
+    }
+}
+
+/// The explanation of one window.
+#[derive(Clone, Debug)]
+pub(crate) struct Diagnosis<'a> {
+    /// The shape, and the call that is to blame.
+    pub(crate) cause: Option<(Shape, &'a FlowCall)>,
+    pub(crate) owner: Owner,
+}
+
+impl<'a> Diagnosis<'a> {
+    pub(crate) fn new(flow: &'a Flow, window: &Window<'_>) -> Self {
+        let mut cause = Suspects::new(flow, window).and_then(|suspects| suspects.cause());
+        let mut owner = cause.and_then(|(shape, call)| library_owner(flow, shape, call));
+        // A library's setting protects against a crash. It does not retry a job that has failed.
+        if let Some(target) = flow.target(&window.example().test)
+            && window.trigger.fault.fails_call()
+            && cause.is_some_and(|(_, call)| owner.is_some() && !is_next_call(flow, call, target))
+        {
+            cause = Some((Shape::ErrorNotRetried, target));
+            owner = None;
+        }
+        let owner = owner
+            .or_else(|| failed_library_call(flow, window))
+            .or_else(|| trade_off(flow, window));
+        Self {
+            cause,
+            owner: owner.unwrap_or(Owner::Application),
+        }
+    }
+
+    pub(crate) fn shape(&self) -> Option<Shape> {
+        self.cause.map(|(shape, _)| shape)
+    }
+}
+
+/// Returns whether `target` is `delivery`, or the call with which a library records that delivery.
+fn is_next_call(flow: &Flow, delivery: &FlowCall, target: &FlowCall) -> bool {
+    let own = flow.calls_of(delivery.process.as_str());
+    let next = own.skip_while(|call| !std::ptr::eq(*call, delivery)).nth(1);
+    let has_library = flow
+        .libraries
+        .iter()
+        .any(|library| library.dependency == target.call.dependency);
+    target == delivery
+        || delivery.kind == CallKind::Receive
+            && next == Some(target)
+            && has_library
+            && target.call.dependency == delivery.call.dependency
+}
+
+fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> {
+    let mut libraries = flow.libraries.iter();
+    let library = libraries.find(|library| library.dependency == blamed.call.dependency)?;
+    let call = blamed.call.to_string();
+    let window = library.windows.iter().find(|window| {
+        window.shape == shape && window.after.iter().any(|text| call.contains(text))
+    })?;
+    Some(Owner::Library {
+        name: library.name.clone(),
+        behavior: window.behavior.clone(),
+        fix: window.fix.clone(),
+    })
+}
+
+/// Blames a worker library if work is missing after an error of a call that it makes around a job.
+/// The job's code cannot catch that error. A repeated job is still the application's to handle.
+fn failed_library_call(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
+    let test = &window.example().test;
+    let target = flow.target(test)?;
+    let calls: Vec<&FlowCall> = flow.calls_of(target.process.as_str()).collect();
+    let (before, rest) = calls.split_at(calls.iter().position(|call| std::ptr::eq(*call, target))?);
+    let delivery = before.iter().rposition(|call| call.kind.is_delivery())?;
+    let is_library =
+        |call: &&FlowCall| call.kind != CallKind::Enqueue && flow.is_library_call(call);
+    let mut after = rest.iter().take_while(|call| !call.kind.is_delivery());
+    let is_around_job = before[delivery + 1..].iter().all(is_library) || after.all(is_library);
+    let mut libraries = flow.libraries.iter();
+    let library = libraries.find(|library| library.dependency == target.call.dependency)?;
+    let is_to_blame = test.fault.fails_call()
+        && test.then.is_none()
+        && matches!(window.key.kind, Mark::Lost | Mark::Stuck)
+        && is_library(&target)
+        && is_around_job;
+    is_to_blame.then(|| Owner::Library {
+        name: library.name.clone(),
+        behavior: "gives up on a job if one of its own calls fails".to_owned(),
+        fix: "enqueue unfinished work again from a periodic task".to_owned(),
+    })
+}
+
+fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
+    let difference = window.difference()?;
+    let is_unavoidable = |outcome: &&Outcome| {
+        let request = flow.repeatable_request(&outcome.test);
+        outcome.test.then.is_none() && request.is_some_and(|request| request.writes(difference))
+    };
+    let is_trade_off = difference.kind == DifferenceKind::Duplicate
+        && window.key.kind == Mark::Duplicated
+        && window.amount == 1
+        && window.tests.iter().all(is_unavoidable);
+    is_trade_off.then(|| Owner::TradeOff {
+        service: difference.store.clone(),
+    })
+}
+
+/// The calls around a window.
+struct Suspects<'a, 'w> {
+    flow: &'a Flow,
+    window: &'w Window<'w>,
+    /// The effects that the process has had when the window opens.
+    done: Vec<&'a FlowCall>,
+    /// The effects that follow.
+    rest: Vec<&'a FlowCall>,
+    /// The effect that closes the window.
+    closing: Option<&'a FlowCall>,
+}
+
+impl<'a, 'w> Suspects<'a, 'w> {
+    fn new(flow: &'a Flow, window: &'w Window<'w>) -> Option<Self> {
+        let example = window.example();
+        // In these tests, the calls next to the fault are not the ones that did the damage.
+        if window.key.kind == Mark::Inconclusive
+            || example.follow_up == Some(FollowUp::Failed)
+            || window.trigger.fault == FaultKind::Restart
+        {
+            return None;
+        }
+        let positions = window.positions.as_ref()?;
+        let mut done = flow.effects(&window.key.process);
+        let closing = done.get(*positions.end()).copied();
+        let rest = done.split_off(*positions.start());
+        Some(Self {
+            flow,
+            window,
+            done,
+            rest,
+            closing,
+        })
+    }
+
+    fn cause(&self) -> Option<(Shape, &'a FlowCall)> {
+        let example = self.window.example();
+        let difference = self.window.difference();
+        let has_reason = |id| example.reasons.iter().any(|reason| reason.id == id);
+        if has_reason(ReasonId::NoTimeout) {
+            return Some((Shape::NoTimeout, self.flow.target(&example.test)?));
+        }
+        if has_reason(ReasonId::BlockedQueue) {
+            return Some((Shape::BlockedQueue, self.flow.target(&example.test)?));
+        }
+        if has_reason(ReasonId::Deadlock) {
+            return Some((Shape::Deadlock, self.flow.target(&example.test)?));
+        }
+        if example.test.fault == FaultKind::Race {
+            let point = example.test.site.crash_point()?;
+            if has_reason(ReasonId::UniqueViolation) {
+                return Some((Shape::CheckThenAct, last_read(self.flow, point)?));
+            }
+            let held = self.flow.target(&example.test)?;
+            return pattern(self.flow, point, difference?)
+                .filter(|cause| is_proven(*cause, held, &example.sequence));
+        }
+        // A retry cannot save such a job, so the advice of the other shapes does not apply.
+        if example.test.fault.dooms_job() && self.window.key.kind != Mark::Duplicated {
+            return None;
+        }
+        if self.window.key.kind == Mark::Duplicated {
+            return Some((Shape::NotIdempotent, self.repeated_write()?));
+        }
+        // Any other damage from two deliveries at once has too many possible causes.
+        if self.window.trigger.fault.overlaps() {
+            return None;
+        }
+        if let Some(claim) = self.claim() {
+            return Some((Shape::ClaimNotReleased, claim));
+        }
+        if example.mark == Mark::Stuck {
+            return None;
+        }
+        if self.window.key.kind == Mark::Lost || difference.is_none() {
+            return self.cause_of_loss();
+        }
+        let opening = *self.done.last()?;
+        let difference = difference?;
+        if difference.kind != DifferenceKind::MissingExpiry
+            && opening.writes(difference)
+            && self.is_repeated(opening)
+        {
+            return Some((Shape::NotIdempotent, opening));
+        }
+        let is_split = self.are_writes_to_one_store(opening);
+        is_split.then_some((Shape::TwoWrites, opening))
+    }
+
+    fn repeated_write(&self) -> Option<&'a FlowCall> {
+        let difference = self.window.difference()?;
+        let is_write =
+            |call: &&FlowCall| !call.kind.is_delivery() && call.kind != CallKind::Acknowledge;
+        // A write can cause other work, but a request changes only its own service.
+        let may_cause = |call: &&FlowCall| {
+            !call.kind.is_request() || call.call.dependency.as_str() == difference.store
+        };
+        let opening = self.done.last().copied().filter(is_write).filter(may_cause);
+        // With two instances, the window opens before the write.
+        let mut later = self.rest.iter().copied();
+        let direct = later.find(|call| call.writes(difference));
+        match difference.store_kind {
+            // No call writes a file.
+            StoreKind::Files => None,
+            _ if self.window.trigger.fault.overlaps() => direct.or(opening),
+            // The window can open with another call than the one that is repeated.
+            _ => self
+                .done
+                .iter()
+                .copied()
+                .rfind(|call| call.writes(difference) && is_write(call) && self.is_repeated(call))
+                .or(opening),
+        }
+    }
+
+    /// Returns the call that claimed the job or took a lock, if the example never gave it back.
+    fn claim(&self) -> Option<&'a FlowCall> {
+        let example = self.window.example();
+        let opening = *self.done.last()?;
+        let mut own = example
+            .differences
+            .iter()
+            .filter(|difference| opening.writes(difference));
+        let is_claim = match opening.kind {
+            CallKind::Receive => {
+                example.mark == Mark::Stuck
+                    && self.window.trigger.fault.kills()
+                    && !self.is_repeated(opening)
+            }
+            // A key that the fault-free runs leave too is a marker, and not a lock.
+            CallKind::Lock => own.any(|difference| difference.kind == DifferenceKind::Unexpected),
+            // A status such as `sending` is neither the first nor the last value of its column.
+            CallKind::Write => own.any(|difference| {
+                has_intermediate_status(difference)
+                    && self.rest.iter().any(|later| later.writes(difference))
+            }),
+            _ => false,
+        };
+        is_claim.then_some(opening)
+    }
+
+    fn cause_of_loss(&self) -> Option<(Shape, &'a FlowCall)> {
+        let is_retried = self.is_retried();
+        if let Some(removal) = self.removal().filter(|_| !is_retried) {
+            let is_row = self.flow.databases.contains(&removal.call.dependency);
+            let shape = if is_row {
+                Shape::MarkedTooEarly
+            } else {
+                Shape::AcknowledgedTooEarly
+            };
+            // If the window goes on past the acknowledgement, that call has the larger part of it.
+            let length = self
+                .window
+                .positions
+                .clone()
+                .map_or(0, |positions| positions.count() - 1);
+            let mut inside = self.rest.iter().copied().take(length);
+            let later = inside.find(|call| {
+                call.kind == CallKind::Acknowledge
+                    && call.call.dependency == removal.call.dependency
+            });
+            return Some((
+                shape,
+                later
+                    .filter(|_| removal.kind.is_delivery())
+                    .unwrap_or(removal),
+            ));
+        }
+        let opening = self.done.last().copied();
+        let opening = opening.filter(|call| matches!(call.kind, CallKind::Write | CallKind::Lock));
+        let process = &self.window.key.process;
+        // A relay or a scheduler finds its work in the state, so its first write marks that work.
+        let is_polling = !self
+            .flow
+            .servers
+            .iter()
+            .any(|server| server.as_str() == process)
+            && !self.done.iter().any(|call| call.kind.is_delivery());
+        if self.window.trigger.fault.fails_call()
+            && !is_retried
+            && !(is_polling && opening.is_some())
+        {
+            let target = self.flow.target(&self.window.example().test)?;
+            // A caller that awaits no reply, as after a publish without confirms, sees no error.
+            return target
+                .is_awaited
+                .then_some((Shape::ErrorNotRetried, target));
+        }
+        let opening = opening?;
+        // Each of the remaining shapes says that this call never follows.
+        let closing = self
+            .closing
+            .filter(|closing| !self.is_made_as_usual(closing))?;
+        let shape = if self.are_writes_to_one_store(opening) {
+            Shape::TwoWrites
+        } else if closing.kind == CallKind::Enqueue && !is_polling {
+            Shape::CommitWithoutEnqueue
+        } else {
+            Shape::MarkedTooEarly
+        };
+        Some((shape, opening))
+    }
+
+    /// Returns the call that has taken the message off its queue when the window opens.
+    fn removal(&self) -> Option<&'a FlowCall> {
+        let mut done = self.done.iter().copied();
+        let last =
+            done.rfind(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge)?;
+        // A library can pop a message first, and only then record it as in flight. The window
+        // then closes with its next call.
+        let target = self.flow.target(&self.window.example().test);
+        let mut acknowledgements = self
+            .rest
+            .iter()
+            .filter(|call| call.kind == CallKind::Acknowledge);
+        let is_unrecorded = (self.window.trigger.fault.kills()
+            || target.is_some_and(|target| is_next_call(self.flow, last, target)))
+            // A message that is acknowledged after the fault was still in its queue (`drain-deadline`).
+            && !acknowledgements.any(|call| self.is_repeated(call));
+        (last.kind != CallKind::Receive || is_unrecorded && self.done.last() == Some(&last))
+            .then_some(last)
+    }
+
+    /// Returns whether one transaction could hold `opening` and the call that closes the window.
+    fn are_writes_to_one_store(&self, opening: &FlowCall) -> bool {
+        let is_write = |call: &FlowCall| match call.kind {
+            CallKind::Write | CallKind::Lock => true,
+            CallKind::Enqueue => self.flow.databases.contains(&call.call.dependency),
+            _ => false,
+        };
+        self.closing.is_some_and(|closing| {
+            closing.call.dependency == opening.call.dependency
+                && is_write(opening)
+                && is_write(closing)
+        })
+    }
+
+    /// Returns whether the process started its work again after the fault.
+    fn is_retried(&self) -> bool {
+        let delivery = self
+            .done
+            .iter()
+            .copied()
+            .rfind(|call| call.kind.is_delivery());
+        let first = self.flow.calls_of(&self.window.key.process).next();
+        // An error at the first call is followed by that call only if it is retried.
+        delivery
+            .or(first)
+            .is_some_and(|call| self.is_repeated(call))
+    }
+
+    /// Returns whether the example makes `call` after its fault, and that can only be this call.
+    fn is_made_as_usual(&self, call: &FlowCall) -> bool {
+        let equal = self
+            .flow
+            .calls
+            .iter()
+            .filter(|other| other.call == call.call);
+        // The sequence also has a call that the fault has failed.
+        self.window.trigger.fault.kills() && equal.count() == 1 && self.is_repeated(call)
+    }
+
+    /// Returns whether the example has `call` after its fault.
+    fn is_repeated(&self, call: &FlowCall) -> bool {
+        let events = self.window.example().sequence.iter();
+        let mut later = events.skip_while(|event| !matches!(event, Event::Fault { .. }));
+        later.any(|event| {
+            matches!(event, Event::Call { by, call: made, .. }
+                if by.role == call.process && call.call.covers(made))
+        })
+    }
+}
+
+fn has_intermediate_status(difference: &Difference) -> bool {
+    difference.changes.iter().any(|change| {
+        change.direction == Direction::Unknown
+            && change
+                .actual
+                .as_ref()
+                .is_some_and(serde_json::Value::is_string)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rehearsal_manifest::presets::KnownWindow;
+
+    use super::*;
+    use crate::compare::DifferenceKind::{Duplicate, Missing, MissingExpiry, Unexpected};
+    use crate::for_tests::{after, failed, flow, status, test, then_calls};
+    use crate::judge::damage::windows;
+    use crate::model::fault_kind::FaultKind::{Kill, Paused, Rejected, Restart};
+    use crate::model::flow::UsedLibrary;
+
+    fn diagnose(flow: &Flow, outcome: Outcome) -> String {
+        let outcomes = [outcome];
+        let diagnosis = Diagnosis::new(flow, &windows(flow, &outcomes)[0]);
+        let cause = diagnosis
+            .cause
+            .map(|(shape, call)| format!("{} {}", shape.id(), call.call));
+        format!("{} ({})", cause.unwrap_or_default(), diagnosis.owner.id())
+    }
+
+    #[test]
+    fn recognizes_each_shape_of_loss() {
+        for (calls, at, retry, expected) in [
+            (
+                "receive, ack, insert a",
+                "ack",
+                "",
+                "acknowledged-too-early ack",
+            ),
+            ("receive, insert a, ack", "receive", "ack", ""),
+            ("take, insert a", "take", "", "acknowledged-too-early take"),
+            (
+                "receive, insert b, insert a, ack",
+                "insert b",
+                "receive",
+                "two-writes insert b",
+            ),
+            (
+                "receive, insert b, POST /a, ack",
+                "insert b",
+                "receive",
+                "marked-too-early insert b",
+            ),
+            (
+                "receive, insert b, send, ack",
+                "insert b",
+                "receive",
+                "commit-without-enqueue insert b",
+            ),
+            // An outbox relay receives no message.
+            (
+                "select, update b, send",
+                "update b",
+                "",
+                "marked-too-early update b",
+            ),
+            ("receive, POST /b, insert a, ack", "POST /b", "receive", ""),
+            // The retry does make the request, so the marker is not the cause.
+            (
+                "receive, insert b, POST /a, ack",
+                "insert b",
+                "receive, POST /a",
+                "",
+            ),
+        ] {
+            let lost = then_calls(failed(after(Kill, at), &[(Missing, "a")]), retry);
+            assert_eq!(
+                diagnose(&flow(calls), lost),
+                format!("{expected} (application)")
+            );
+        }
+    }
+
+    #[test]
+    fn error_that_ends_the_job_is_not_an_early_acknowledgement() {
+        let lost = |retry| then_calls(failed(test(Rejected, "insert a"), &[(Missing, "a")]), retry);
+        let late = flow("receive, insert b, insert a, ack");
+        assert_eq!(
+            diagnose(&late, lost("ack")),
+            "error-not-retried insert a (application)"
+        );
+        assert_eq!(
+            diagnose(&late, lost("receive")),
+            "two-writes insert b (application)"
+        );
+    }
+
+    #[test]
+    fn recognizes_a_claim_or_lock_that_stays() {
+        let mut claimed = failed(after(Kill, "update z"), &[(Missing, "partner/a")]);
+        claimed.differences.push(status("z", "sending"));
+        let calls = flow("receive, update z, POST /a, update z, ack");
+        assert_eq!(
+            diagnose(&calls, claimed),
+            "claim-not-released update z (application)"
+        );
+        let calls = flow("receive, lock, insert a, ack");
+        let locked = |damage: &[_]| then_calls(failed(after(Kill, "lock"), damage), "receive");
+        let with_key = locked(&[(Missing, "a"), (Unexpected, "redis/lock")]);
+        assert_eq!(
+            diagnose(&calls, with_key),
+            "claim-not-released lock (application)"
+        );
+        assert_eq!(
+            diagnose(&calls, locked(&[(Missing, "a")])),
+            "marked-too-early lock (application)"
+        );
+    }
+
+    #[test]
+    fn expiry_belongs_in_the_transaction_of_its_write() {
+        let permanent = failed(after(Kill, "INCR"), &[(MissingExpiry, "redis/quota")]);
+        let calls = flow("receive, INCR, EXPIRE, ack");
+        let permanent = then_calls(permanent, "receive, INCR");
+        assert_eq!(diagnose(&calls, permanent), "two-writes INCR (application)");
+    }
+
+    #[test]
+    fn gives_no_advice_for_an_overlap_or_a_restart() {
+        for test in [test(Paused, "insert a"), after(Restart, "insert b")] {
+            let calls = flow("receive, insert b, insert a, ack");
+            assert_eq!(
+                diagnose(&calls, failed(test, &[(Missing, "a")])),
+                " (application)"
+            );
+        }
+    }
+
+    #[test]
+    fn only_one_repeat_right_after_a_request_is_a_trade_off() {
+        let calls = flow("receive, POST /a, insert b, PUT /c, ack");
+        let a = (Duplicate, "partner/a");
+        let c = (Duplicate, "partner/c");
+        for (at, damage, owner) in [
+            ("POST /a", &[a][..], "(trade-off)"),
+            ("POST /a", &[a, a], "(application)"),
+            ("insert b", &[a], "(application)"),
+            ("PUT /c", &[c], "(application)"),
+        ] {
+            let found = diagnose(&calls, failed(after(Kill, at), damage));
+            assert!(
+                found.starts_with("not-idempotent") && found.ends_with(owner),
+                "{at}: {found}"
+            );
+        }
+    }
+
+    #[test]
+    fn library_owns_an_error_of_its_own_call_around_a_job() {
+        let [start, lock] = ["start", "lock"].map(|action| format!("select courier_{action} (?)"));
+        let mut calls = flow(&format!("receive, {start}, insert b, {lock}, insert a"));
+        calls.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "database".into(),
+            bookkeeping: Vec::new(),
+            windows: Vec::new(),
+        });
+        for (at, damage, owner) in [
+            (&*start, Missing, "(library)"),
+            (&start, Duplicate, "(application)"),
+            (&lock, Missing, "(application)"),
+            ("insert b", Missing, "(application)"),
+        ] {
+            let found = diagnose(&calls, failed(test(Rejected, at), &[(damage, "a")]));
+            assert!(found.ends_with(owner), "{at}: {found}");
+        }
+    }
+
+    #[test]
+    fn library_owns_its_window_only_after_a_crash() {
+        let mut calls = flow("receive, ack, insert a");
+        calls.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "queue".into(),
+            bookkeeping: Vec::new(),
+            windows: vec![KnownWindow {
+                shape: Shape::AcknowledgedTooEarly,
+                after: vec!["ack".to_owned()],
+                behavior: String::new(),
+                fix: String::new(),
+            }],
+        });
+        let lost = |test| diagnose(&calls, failed(test, &[(Missing, "a")]));
+        assert_eq!(
+            lost(after(Kill, "ack")),
+            "acknowledged-too-early ack (library)"
+        );
+        assert_eq!(
+            lost(after(Kill, "receive")),
+            "acknowledged-too-early receive (application)"
+        );
+        assert_eq!(
+            lost(test(Rejected, "insert a")),
+            "error-not-retried insert a (application)"
+        );
+        // The library's own record of a delivery fails before any of the application's code runs.
+        calls.libraries[0].windows[0].after = vec!["receive".to_owned()];
+        assert_eq!(
+            diagnose(&calls, failed(test(Rejected, "ack"), &[(Missing, "a")])),
+            "acknowledged-too-early receive (library)"
+        );
+    }
+
+    #[test]
+    fn a_window_that_covers_the_acknowledgement_blames_it() {
+        let calls = flow("receive, ack, insert a");
+        let outcomes = ["receive", "ack"].map(|call| failed(after(Kill, call), &[(Missing, "a")]));
+        let diagnosis = Diagnosis::new(&calls, &windows(&calls, &outcomes)[0]);
+        assert_eq!(diagnosis.cause.unwrap().1.kind, CallKind::Acknowledge);
+    }
+
+    #[test]
+    fn a_caller_that_sees_no_error_is_not_told_to_retry() {
+        let mut flow = flow("select, send");
+        let lost = failed(test(Rejected, "send"), &[(Missing, "a")]);
+        assert_eq!(
+            diagnose(&flow, lost.clone()),
+            "error-not-retried send (application)"
+        );
+        flow.calls[1].is_awaited = false;
+        assert_eq!(diagnose(&flow, lost), " (application)");
+    }
+}

@@ -1,0 +1,438 @@
+//! Runs tests in parallel. Repeats one whose fault did not take effect, or whose result needs to be
+//! confirmed.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use rehearsal_engine::rehearsal::{RehearsalError, Stride};
+use rehearsal_run::{Interrupt, Keep, Scheduler, Slot};
+
+use crate::compare::DifferenceKind;
+use crate::judge::confirm::{Confirmations, Shortcut};
+use crate::model::error::ExploreError;
+use crate::model::fault_kind::FaultKind;
+use crate::model::mark::Mark;
+use crate::model::outcome::{MarkReason, Outcome, ReasonId};
+use crate::model::point::{Load, Phase, Site, TestCase};
+use crate::model::trace::Trace;
+use crate::observe::baseline::Workload;
+use crate::observe::behavior::{Behavior, run_jobs};
+use crate::observe::sweepers::{self};
+use crate::plan::race::is_queued_hold;
+use crate::plan::{Scope, Traces, kinds, second_faults, second_faults_of_race, substitute};
+use crate::run::trial::{Inspection, Suspicion, Trial, TrialResult};
+use crate::system::clock::now;
+use crate::system::deployment::Context;
+
+/// How often a test runs if its fault does not take effect. The second attempt may use an
+/// equivalent point, and the third allows for bad luck with a call that depends on timing.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// Each thread has a clone, and all clones share what they learn.
+#[derive(Clone)]
+pub(crate) struct Tester {
+    behavior: Arc<Behavior>,
+    traces: Arc<BTreeMap<Load, Traces>>,
+    interrupt: Interrupt,
+    confirmations: Arc<Confirmations>,
+    /// Set by the first confirmation that needs to know.
+    has_no_sweeper: Arc<OnceLock<bool>>,
+    suspicions: Sender<Suspicion>,
+}
+
+impl Tester {
+    pub(crate) fn new(
+        behavior: &Arc<Behavior>,
+        interrupt: &Interrupt,
+        suspicions: Sender<Suspicion>,
+    ) -> Result<Self, ExploreError> {
+        let mut tester = Self {
+            behavior: Arc::clone(behavior),
+            traces: Arc::default(),
+            interrupt: interrupt.clone(),
+            confirmations: Arc::default(),
+            has_no_sweeper: Arc::default(),
+            suspicions,
+        };
+        tester.traces = Arc::new(tester.find_points()?);
+        Ok(tester)
+    }
+
+    /// Returns the crash points of each workload.
+    pub(crate) fn traces(&self) -> &BTreeMap<Load, Traces> {
+        &self.traces
+    }
+
+    /// Returns the crash points of each workload. Several messages make other calls if they arrive
+    /// at once, so they take two more fault-free runs.
+    fn find_points(&self) -> Result<BTreeMap<Load, Traces>, ExploreError> {
+        let mut all = BTreeMap::new();
+        for (load, workload) in &self.behavior.baseline.workloads {
+            if self
+                .behavior
+                .flows
+                .iter()
+                .all(|flow| flow.kind != load.kind)
+            {
+                continue;
+            }
+            let first_message = self.behavior.trace_first_message(workload);
+            let all_messages = match load.messages {
+                1 => first_message.clone(),
+                _ => self.trace_concurrent(load)?,
+            };
+            let traces = Traces {
+                first_message,
+                all_messages,
+                has_files: workload.runs[0].state.has_files(),
+            };
+            all.insert(load.clone(), traces);
+        }
+        Ok(all)
+    }
+
+    /// Returns the crash points of the smallest workload of `kind`.
+    pub(crate) fn first_traces(&self, kind: Option<&String>) -> &Traces {
+        let first = self
+            .traces
+            .iter()
+            .find(|(load, _)| load.kind.as_ref() == kind);
+        first.expect("each kind has a workload").1
+    }
+
+    fn trace_concurrent(&self, load: &Load) -> Result<Trace, ExploreError> {
+        let messages = load.messages;
+        let kind = kinds(self.behavior.context.manifest())
+            .iter()
+            .position(|kind| *kind == load.kind);
+        let jobs = [1, 2].map(|number| {
+            let tester = self.clone();
+            let load = load.clone();
+            let name = format!(
+                "fault-free-{messages}-at-once-{}",
+                2 * kind.unwrap_or_default() + number
+            );
+            move |slot: &Slot| {
+                tester
+                    .trial(&tester.behavior.baseline.workloads[&load], None, name)
+                    .run(slot)
+            }
+        });
+        let mut traces = Vec::new();
+        for result in run_jobs(jobs.into(), &self.interrupt)? {
+            let result = result?;
+            if result.assessment.mark() != Mark::Survived {
+                let mut reasons = vec![format!("{messages} messages were submitted at once")];
+                reasons.extend(result.assessment.describe());
+                reasons.extend(
+                    result
+                        .comparison
+                        .differences
+                        .iter()
+                        .map(ToString::to_string),
+                );
+                return Err(ExploreError::FailsWithoutFaults {
+                    mark: result.assessment.mark(),
+                    reasons,
+                    history: result.history,
+                });
+            }
+            traces.push(result.trace);
+        }
+        Ok(traces.remove(0).intersect(&traces[0]))
+    }
+
+    fn trial<'a>(
+        &'a self,
+        workload: &'a Workload,
+        test: Option<&'a TestCase>,
+        name: String,
+    ) -> Trial<'a> {
+        let flow = self.behavior.flow_of(workload.load.kind.as_ref());
+        let race = test.and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
+        Trial {
+            context: &self.behavior.context,
+            baseline: &self.behavior.baseline,
+            flow,
+            is_queued_hold: race.is_some_and(|(point, other)| {
+                is_queued_hold(flow, point, self.behavior.flow_of(Some(other)))
+            }),
+
+            suspicions: &self.suspicions,
+            workload,
+            forces_follow_up: false,
+            test,
+            name,
+            inspect: None,
+        }
+    }
+
+    /// Runs tests in parallel and yields each outcome with its index. No new test starts once
+    /// `deadline` has passed. An interrupt also cancels the running tests, because a wait for the
+    /// horizon can take minutes.
+    pub(crate) fn run_tests(
+        &self,
+        tests: Vec<(usize, TestCase)>,
+        deadline: Option<Instant>,
+        inspect: Option<Sender<Inspection>>,
+        on_tick: impl Fn(),
+    ) -> impl Iterator<Item = (usize, Result<Outcome, RehearsalError>)> {
+        // The first interrupt is how the user ends an inspection, whose result is still wanted.
+        let is_canceled = match inspect {
+            Some(_) => Interrupt::is_urgent,
+            None => Interrupt::is_raised,
+        };
+        let pending = tests.into_iter().take_while(move |_| {
+            !self.interrupt.is_raised() && deadline.is_none_or(|end| now() < end)
+        });
+        let jobs = pending.map(move |(index, test)| {
+            let tester = self.clone();
+            let inspect = inspect.clone();
+            (index, move |slot: &Slot| {
+                tester.test(&test, inspect.as_ref(), slot)
+            })
+        });
+        // While tests wait and the CPU is idle, the next ones start.
+        let slots = self.behavior.context.request.jobs;
+        // `--jobs 1` means that two deployments must not run at once.
+        let spare = if slots.get() == 1 { 0 } else { 2 * slots.get() };
+        let scheduler = Scheduler::new(slots, spare);
+        let results = scheduler.run(jobs, move || {
+            on_tick();
+            is_canceled(&self.interrupt)
+        });
+        results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
+    }
+
+    /// Runs one test, and keeps its deployment running until the run is interrupted.
+    pub(crate) fn inspect(
+        &self,
+        test: &TestCase,
+        mut on_inspection: impl FnMut(&Inspection),
+    ) -> Outcome {
+        let (sender, inspections) = channel();
+        let result = std::thread::scope(|scope| {
+            let run = || {
+                self.run_tests(vec![(0, test.clone())], None, Some(sender), || ())
+                    .next()
+            };
+            let thread = scope.spawn(run);
+            for inspection in inspections {
+                on_inspection(&inspection);
+            }
+            thread
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
+        let interrupted = || {
+            Err(RehearsalError::Thread(
+                std::io::ErrorKind::Interrupted.into(),
+            ))
+        };
+        let result = result.map_or_else(interrupted, |(_, result)| result);
+        result.unwrap_or_else(|error| Outcome::error(test, &error))
+    }
+
+    /// Runs one test, and confirms its result if a shortcut may have caused it.
+    fn test(
+        &self,
+        test: &TestCase,
+        inspect: Option<&Sender<Inspection>>,
+        slot: &Slot,
+    ) -> Result<Outcome, RehearsalError> {
+        let started = now();
+        let (outcome, shortcut) = self.attempt(test, &self.behavior.context, inspect, slot)?;
+        let could_leap = outcome.awaited_sweeper && shortcut != Shortcut::Decisive;
+        let rerun = || {
+            self.rerun(test, could_leap && self.has_no_sweeper(slot), slot)
+                .unwrap_or_else(|error| Outcome::error(test, &error))
+        };
+        let mut outcome = match self.behavior.context.stride {
+            Stride::Careful => outcome,
+            Stride::Fast => self
+                .confirmations
+                .confirm(outcome, shortcut, rerun, || slot.release()),
+        };
+        outcome.duration = now() - started;
+        Ok(outcome)
+    }
+
+    /// The first call runs a control, for which the others wait.
+    fn has_no_sweeper(&self, slot: &Slot) -> bool {
+        *self.has_no_sweeper.get_or_init(|| {
+            let mut workloads = self.behavior.baseline.workloads.values();
+            let workload = workloads.find(|workload| !workload.has_late_work());
+            workload.is_some_and(|workload| {
+                let search =
+                    sweepers::rule_out(&self.behavior.context, workload, &self.behavior.flows[0]);
+                slot.block_on(search).unwrap_or(false)
+            })
+        })
+    }
+
+    /// Runs a test again, on fresh processes and in careful steps.
+    fn rerun(
+        &self,
+        test: &TestCase,
+        may_leap: bool,
+        slot: &Slot,
+    ) -> Result<Outcome, RehearsalError> {
+        let context = Context {
+            has_no_sweeper: may_leap,
+            ..self.behavior.context.careful()
+        };
+        match self.attempt(test, &context, None, slot)? {
+            (_, Shortcut::Decisive) if may_leap => self.rerun(test, false, slot),
+            (outcome, _) => Ok(outcome),
+        }
+    }
+
+    /// Runs one test, and repeats it if its fault did not take effect.
+    fn attempt(
+        &self,
+        test: &TestCase,
+        context: &Context,
+        inspect: Option<&Sender<Inspection>>,
+        slot: &Slot,
+    ) -> Result<(Outcome, Shortcut), RehearsalError> {
+        let request = &context.request;
+        let workload = match self.behavior.baseline.workload(&test.load(), context, slot) {
+            Ok(workload) => workload,
+            Err(error) => return Ok((without_controls(test, error), Shortcut::None)),
+        };
+        let planned = &self.traces_of(test).all_messages;
+        let mut attempted = test.clone();
+        let mut forces_follow_up = false;
+        for attempt in 1.. {
+            let name = format!("{}-{attempt}", test.id());
+            let mut trial = self.trial(workload, Some(&attempted), name.clone());
+            trial.context = context;
+            trial.forces_follow_up = forces_follow_up;
+            trial.inspect = inspect.map(|sender| (sender.clone(), self.interrupt.clone()));
+            let result = trial.run(slot);
+            let has_forked = context.has_forked();
+            let result = match result {
+                Err(error) if has_forked => {
+                    return Ok((Outcome::error(test, &error), Shortcut::Taken));
+                }
+                result => result?,
+            };
+            let mark = result.assessment.mark();
+            let is_missed = mark == Mark::Unreached && !result.is_reached;
+            // By chance, the held process may have prefetched the second message or timed out.
+            let mut reasons = result.assessment.reasons().iter();
+            let is_unopposed = test.fault == FaultKind::Race
+                && !mark.is_failure()
+                && reasons.any(|reason| reason.id == ReasonId::FaultIncomplete);
+            // A key that a killed process leaves behind can be a lock that turns later work away.
+            let needs_follow_up = !forces_follow_up
+                && mark == Mark::Survived
+                && test.fault.stops_process()
+                && !test.every
+                && result
+                    .comparison
+                    .notes
+                    .iter()
+                    .any(|note| note.kind == DifferenceKind::Unexpected);
+            forces_follow_up |= needs_follow_up;
+            // A second fault often lies on a path that recovery takes only sometimes.
+            let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
+            if !(is_missed || is_unopposed || needs_follow_up) || is_last {
+                let shortcut = match result.shortcut {
+                    Shortcut::None if has_forked => Shortcut::Taken,
+                    shortcut => shortcut,
+                };
+                let mut outcome = self.outcome(test, result);
+                outcome.attempts = attempt;
+                // With one message, every run must make the same calls.
+                if is_missed && test.messages == 1 && test.then.is_none() {
+                    outcome.mark = Mark::Inconclusive;
+                }
+                let mut equivalents = test.equivalents.iter().zip(&test.merged);
+                let used =
+                    equivalents.find(|(point, _)| attempted.site.crash_point() == Some(point));
+                outcome.notes.extend(used.map(|(_, location)| {
+                    format!("the call was not made, so the equivalent point {location} was used")
+                }));
+                return Ok((outcome, shortcut));
+            }
+            if let Some(point) = substitute(test, planned, &result.trace).filter(|_| is_missed) {
+                attempted.site = Site::Call(point.clone());
+            }
+            if request.keep != Keep::All {
+                let _ = fs::remove_dir_all(request.directory.join(name));
+            }
+        }
+        unreachable!("the last attempt returns")
+    }
+
+    fn traces_of(&self, test: &TestCase) -> &Traces {
+        // A race is planned from the calls of its first message.
+        self.traces
+            .get(&test.load())
+            .unwrap_or_else(|| self.first_traces(test.kind.as_ref()))
+    }
+
+    fn outcome(&self, test: &TestCase, result: TrialResult) -> Outcome {
+        let mark = result.assessment.mark();
+        let has_pairs = self.behavior.context.request.pairs.is_some()
+            && mark == Mark::Survived
+            && test.then.is_none()
+            && !test.races_its_repeat()
+            && !test.fault.dooms_job()
+            && test
+                .site
+                .crash_point()
+                .is_some_and(|point| point.phase == Phase::Work);
+        let traces = self.traces_of(test);
+        Outcome {
+            test: test.clone(),
+            mark,
+            reasons: result.assessment.reasons().to_vec(),
+            differences: result.comparison.differences,
+            notes: result.notes,
+            follow_up: result.follow_up,
+            recovery: result.recovery.filter(|_| mark == Mark::Survived),
+            attempts: 1,
+            duration: Duration::ZERO,
+            history: Some(result.history),
+            excerpt: result.excerpt,
+            is_cut_short: result.is_cut_short,
+            awaited_sweeper: result.awaited_sweeper,
+            sequence: result.sequence,
+            second_faults: if has_pairs {
+                let scope = Scope {
+                    manifest: self.behavior.context.manifest(),
+                    request: &self.behavior.context.request,
+                    routine: &self.behavior.context.routine(),
+                };
+                if test.fault == FaultKind::Race {
+                    let other = test.against.as_ref().or(test.kind.as_ref());
+                    let flows = [test.kind.as_ref(), other].map(|kind| self.behavior.flow_of(kind));
+                    second_faults_of_race(scope, test, &result.trace, flows)
+                } else {
+                    second_faults(scope, test, &result.trace, traces)
+                }
+            } else {
+                Vec::new()
+            },
+        }
+    }
+}
+
+/// Returns the outcome of a race test whose serial runs ended with `error`.
+fn without_controls(test: &TestCase, error: &ExploreError) -> Outcome {
+    let outcome = Outcome::error(test, error);
+    if error.is_harness_error() {
+        return outcome;
+    }
+    let reason = format!("a control run with a second message did not pass: {error}");
+    Outcome {
+        mark: Mark::Inconclusive,
+        reasons: vec![MarkReason::new(ReasonId::NotReached, reason)],
+        ..outcome
+    }
+}

@@ -1,0 +1,601 @@
+//! One running rehearsal of an exploration. It collects the facts from which `activity` and `finish`
+//! decide.
+
+use std::cell::{Cell, OnceCell, Ref, RefCell};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use rehearsal_checker::check::CheckResult;
+use rehearsal_checker::history::{Conclusion, Entry, Event};
+use rehearsal_core::ids::{Incarnation, MessageName};
+use rehearsal_core::state::{Record, Store, StoreKind};
+use rehearsal_engine::rehearsal::{
+    AnsweredCall, DependencyError, Environment, Housekeeping, LongWait, Passed, Plan, Reason,
+    Rehearsal, RehearsalError, RehearsalInfo, RejectionCause, Snapshots, Stride, Submission,
+    WaitOptions,
+};
+use rehearsal_manifest::Manifest;
+use rehearsal_manifest::protocol::ReceiveMode;
+use tokio::sync::watch;
+
+use crate::compare::{REPLIES, State};
+use crate::judge::classify::{Rejection, is_refusal, is_retryable};
+use crate::judge::finish::{
+    MAX_STARTS, MIN_PAUSE, Pace, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
+};
+use crate::judge::health::{StackTrace, workers};
+use crate::judge::horizon::Age;
+use crate::model::fault_kind::FaultKind;
+use crate::model::point::Load;
+use crate::model::request::Request;
+use crate::model::routine::Routine;
+use crate::system::activity::{Activity, Calls};
+use crate::system::clock::{now, sleep, wall_time};
+use crate::system::timings::Timings;
+
+/// How long the client waits before it submits a rejected message again. Without a delay, its
+/// retries would fill the history while the server restarts.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The value at which database sequences start. A generated ID of this size cannot be mistaken for
+/// a count or an amount in the same row.
+const FIRST_ID: i64 = 700_000;
+/// The distance between the sequences of two control runs. It exceeds the number of IDs that a run
+/// uses, so the runs share none.
+const ID_DISTANCE: i64 = 110_000;
+
+/// The routine as far as it is known. It changes only during the control runs.
+pub(crate) type SharedRoutine = watch::Receiver<Arc<Routine>>;
+
+/// The things that every rehearsal of an exploration needs.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) environment: Arc<Environment>,
+    pub(crate) request: Arc<Request>,
+    pub(crate) routine: SharedRoutine,
+    pub(crate) stride: Stride,
+    /// Two sets, because two control runs must differ in the values that a process draws at startup.
+    /// `None` if every process starts afresh.
+    pub(crate) snapshots: Option<[Arc<Snapshots>; 2]>,
+    pub(crate) timings: Timings,
+    /// Empty until the first control runs are over.
+    pub(crate) housekeeping: Arc<Housekeeping>,
+    /// Whether a careful wait may leap once no work is pending. See [`crate::observe::sweepers`].
+    pub(crate) has_no_sweeper: bool,
+}
+
+impl Context {
+    pub(crate) fn manifest(&self) -> &Arc<Manifest> {
+        self.environment.manifest()
+    }
+
+    pub(crate) fn routine(&self) -> Arc<Routine> {
+        Arc::clone(&self.routine.borrow())
+    }
+
+    /// Returns a copy whose deployments take no shortcuts.
+    pub(crate) fn careful(&self) -> Self {
+        Self {
+            stride: Stride::Careful,
+            snapshots: None,
+            has_no_sweeper: false,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn has_forked(&self) -> bool {
+        self.snapshots
+            .iter()
+            .flatten()
+            .any(|snapshots| snapshots.are_in_use())
+    }
+
+    /// Returns a plan that declares the first `messages` messages of `load`. Database sequences
+    /// start at a different high value for each `variant`, so that generated IDs differ between
+    /// control runs.
+    pub(crate) fn plan(&self, load: &Load, messages: u32, variant: u8) -> Plan {
+        let mut plan = Plan::default();
+        let kinds = &self.manifest().messages.kinds;
+        let kind = kinds.keys().next().map_or("plain", String::as_str);
+        for number in 1..=messages {
+            plan.declare(&message(number), load.kind_of(number).unwrap_or(kind));
+        }
+        plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant));
+        if let Some(sets) = &self.snapshots {
+            plan.set_snapshots(Arc::clone(&sets[usize::from(variant % 2)]));
+        }
+        if !self.request.real_time {
+            plan.enable_clock();
+        }
+        if self.request.fault_kinds.contains(&FaultKind::KillChild) {
+            plan.find_children();
+        }
+        plan
+    }
+
+    /// Starts a deployment that writes its files to the subdirectory `name`.
+    pub(crate) async fn start(
+        &self,
+        name: &str,
+        title: &str,
+        (plan, load): (&Plan, &Load),
+    ) -> Result<Deployment, RehearsalError> {
+        let info = RehearsalInfo {
+            run: self.request.run.clone(),
+            scenario: title.to_owned(),
+            location: name.to_owned(),
+            seed: self.request.seed,
+            // Ending a visibility timeout early would make the recovery look faster than it is.
+            real_time: self.manifest().limits.recovery.is_some() && !self.request.real_time,
+        };
+        let started = now();
+        let clock = wall_time();
+        let directory = self.request.directory.join(name);
+        // A run that is repeated replaces its files. Usually there are none.
+        let _ = std::fs::remove_dir_all(&directory);
+        Ok(Deployment {
+            rehearsal: Rehearsal::start(&self.environment, plan, &info, directory).await?,
+            routine: self.routine.clone(),
+            messages: plan.messages().count(),
+            started,
+            clock,
+            disturbed: Cell::new(started),
+            open_submissions: Cell::new(0),
+            uncertain_submission: OnceCell::new(),
+            has_repeated: Cell::new(false),
+            withholding: RefCell::default(),
+            stride: self.stride,
+            housekeeping: Arc::clone(&self.housekeeping),
+            has_hurried: Cell::new(false),
+            is_race: load.is_race,
+            is_repeating: Cell::new(false),
+            refusals: RefCell::default(),
+            calls: RefCell::default(),
+        })
+    }
+}
+
+pub(crate) fn message(number: u32) -> MessageName {
+    MessageName::new(format!("M{number}"))
+}
+
+/// A running rehearsal.
+pub(crate) struct Deployment {
+    rehearsal: Rehearsal,
+    routine: SharedRoutine,
+    messages: usize,
+    started: Instant,
+    clock: SystemTime,
+    /// When the harness last submitted a message or injected a fault.
+    disturbed: Cell<Instant>,
+    /// The number of submissions that are waiting for their result.
+    open_submissions: Cell<u32>,
+    /// Why the client first repeated a submission that may have succeeded.
+    uncertain_submission: OnceCell<String>,
+    /// Whether the client has repeated a submission.
+    has_repeated: Cell<bool>,
+    /// The messages for whose submissions the deliveries wait.
+    withholding: RefCell<BTreeSet<u32>>,
+    stride: Stride,
+    housekeeping: Arc<Housekeeping>,
+    /// Whether a fast wait has begun.
+    has_hurried: Cell<bool>,
+    /// See [`Load::is_race`].
+    is_race: bool,
+    /// Whether the first message races with its own repeat.
+    is_repeating: Cell<bool>,
+    /// In a race: the status of each message that the system has refused.
+    refusals: RefCell<BTreeMap<u32, u16>>,
+    calls: RefCell<Calls>,
+}
+
+/// The record of a rehearsal that has ended.
+pub(crate) struct Ended {
+    pub(crate) check: CheckResult,
+    /// The history entries from before the shutdown.
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) history: PathBuf,
+    pub(crate) calls: Vec<AnsweredCall>,
+    /// See [`Rehearsal::refusals`].
+    pub(crate) refusals: Vec<String>,
+    pub(crate) network_warnings: Vec<String>,
+}
+
+impl Deployment {
+    pub(crate) fn rehearsal(&self) -> &Rehearsal {
+        &self.rehearsal
+    }
+
+    pub(crate) fn manifest(&self) -> &Manifest {
+        self.rehearsal.manifest()
+    }
+
+    pub(crate) fn routine(&self) -> Arc<Routine> {
+        Arc::clone(&self.routine.borrow())
+    }
+
+    /// Returns the time that the processes see.
+    pub(crate) fn now(&self) -> Instant {
+        self.rehearsal.timekeeper().time().now()
+    }
+
+    /// Returns whether waiting for this deployment takes CPU time instead of real time.
+    pub(crate) fn is_skipping(&self) -> bool {
+        let time = self.rehearsal.timekeeper().time();
+        time.obstacle().is_none() && !time.skipped().is_zero()
+    }
+
+    /// Returns whether `condition` became true within `timeout` of the deployment's time.
+    pub(crate) async fn wait_until(
+        &self,
+        timeout: Duration,
+        mut condition: impl FnMut() -> bool,
+    ) -> bool {
+        let started = self.now();
+        let deadline = started + timeout;
+        while !condition() {
+            if self.now() >= deadline {
+                return false;
+            }
+            self.pass(poll_interval(self.now() - started, false)).await;
+        }
+        true
+    }
+
+    /// Begins to skip `age`. Returns `None` if the deployment has no clock.
+    pub(crate) fn begin_wait(&self, age: Age, pace: Pace, is_idle: bool) -> Option<LongWait<'_>> {
+        self.begin(age.options(self.manifest(), pace, is_idle, self.stride))
+    }
+
+    fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
+        let mut wait = self.rehearsal.timekeeper().begin(options)?;
+        wait.set_housekeeping(Arc::clone(&self.housekeeping));
+        self.has_hurried.set(self.stride == Stride::Fast);
+        Some(wait)
+    }
+
+    pub(crate) fn has_hurried(&self) -> bool {
+        self.has_hurried.get()
+    }
+
+    /// Waits for a short time, in which every timer fires on time.
+    pub(crate) async fn pass(&self, duration: Duration) {
+        self.rehearsal.timekeeper().pass(duration).await;
+    }
+
+    /// Skips up to `length`, and asks `is_done` whenever the system has done something new. Returns
+    /// `false` if the time could not be skipped.
+    pub(crate) async fn skip_until(
+        &self,
+        length: Duration,
+        pace: Pace,
+        is_done: impl Fn() -> bool,
+    ) -> bool {
+        let options = Age::Late.options(self.manifest(), pace, true, self.stride);
+        let max_stall = if self.is_skipping() {
+            self.manifest().limits.idle
+        } else {
+            options.max_stall
+        };
+        let Some(mut wait) = self.begin(WaitOptions {
+            length,
+            max_stall,
+            ..options
+        }) else {
+            return false;
+        };
+        while !is_done() {
+            match wait.next().await {
+                Passed::Activity => {}
+                passed => return passed == Passed::End,
+            }
+        }
+        true
+    }
+
+    /// Waits until the processes have started, and follow their routine.
+    pub(crate) async fn wait_until_steady(&self) -> Result<(), RehearsalError> {
+        self.watch(async |_, _| Ok(true)).await.map(drop)
+    }
+
+    /// Returns the calls up to now.
+    pub(crate) fn calls(&self) -> Ref<'_, Calls> {
+        {
+            let calls = &mut *self.calls.borrow_mut();
+            calls.set_running(&self.rehearsal.incarnations(), self.started, self.now());
+            for answered in self.rehearsal.answered_calls(calls.answered.len()) {
+                calls.record_answered(answered);
+            }
+            calls.set_open(self.rehearsal.open_calls(), self.now());
+        }
+        self.calls.borrow()
+    }
+
+    /// Asks a question about what the processes are doing now.
+    pub(crate) fn activity<T>(&self, question: impl FnOnce(&Activity<'_>) -> T) -> T {
+        // Read the time first. A delay in between could otherwise pass for silence.
+        let now = self.now();
+        question(&Activity {
+            manifest: self.manifest(),
+            routine: &self.routine(),
+            calls: &self.calls(),
+            disturbed: self.disturbed.get(),
+            now,
+        })
+    }
+
+    /// Reads the durable state. Waits if the system has locked a table.
+    pub(crate) async fn state(&self) -> Result<State, RehearsalError> {
+        let deadline = self.now() + self.manifest().limits.idle;
+        loop {
+            match self.rehearsal.state().await {
+                Err(RehearsalError::Dependency(DependencyError::State { .. }))
+                    if self.now() < deadline =>
+                {
+                    sleep(TICK).await;
+                }
+                stores => {
+                    let stores = stores?.into_iter().chain(self.refused_requests()).collect();
+                    let keeper = self.rehearsal.timekeeper();
+                    let state = State::new(stores, self.clock, keeper.time().wall_time());
+                    return Ok(state.with_silences(&keeper.silences()));
+                }
+            }
+        }
+    }
+
+    /// Returns the refusals as state, because they must be those of some serial order too.
+    fn refused_requests(&self) -> Option<Store> {
+        let refusals = Some(self.refusals.borrow()).filter(|refusals| !refusals.is_empty())?;
+        let records = refusals.iter().map(|(number, status)| {
+            Record::new([
+                ("path", message(*number).as_str().into()),
+                ("status", (*status).into()),
+            ])
+        });
+        Some(Store::new(
+            StoreKind::Requests,
+            REPLIES.to_owned(),
+            records.collect(),
+        ))
+    }
+
+    /// Returns the first dead-letter queue that has a message.
+    pub(crate) async fn dead_letters(&self) -> Result<Option<String>, RehearsalError> {
+        let manifest = self.manifest();
+        for (dependency, queue) in manifest.queues() {
+            if manifest.dependencies[dependency]
+                .config
+                .is_dead_letter(queue)
+                && self.rehearsal.queues().visible_count(queue).await? > 0
+            {
+                return Ok(Some(queue.to_owned()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the exceptions that the workers have printed. A server's failure shows in its reply.
+    pub(crate) fn exceptions(&self) -> Vec<StackTrace> {
+        let observer = self.rehearsal.observer();
+        workers(self.manifest())
+            .flat_map(|role| StackTrace::find_all(role, &observer.output_of(role)))
+            .collect()
+    }
+
+    /// Prepares a started deployment for its workload. Waits for the work of `messages.setup`.
+    pub(crate) async fn set_up(&self) -> Result<(), RehearsalError> {
+        self.rehearsal.advance_new_sequences().await?;
+        if self.manifest().messages.setup.is_some() {
+            self.rehearsal.client().set_up().await?;
+            self.disturb();
+            self.watch(async |pending, quiet| Ok(pending.is_empty() && quiet > MIN_PAUSE))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the set of submissions for which deliveries wait.
+    fn withhold(&self, change: impl FnOnce(&mut BTreeSet<u32>)) {
+        let mut withholding = self.withholding.borrow_mut();
+        change(&mut withholding);
+        self.rehearsal.withhold_deliveries(!withholding.is_empty());
+    }
+
+    /// Submits the first message again, while its first submission is still held.
+    pub(crate) async fn repeat(&self) -> Result<Option<Rejection>, RehearsalError> {
+        self.is_repeating.set(true);
+        self.submit(1).await
+    }
+
+    /// Lets jobs overtake the submissions that are in progress.
+    pub(crate) fn release_deliveries(&self) {
+        self.withhold(BTreeSet::clear);
+    }
+
+    /// Records that the harness has just acted on the system, which may cause more work.
+    pub(crate) fn disturb(&self) {
+        self.disturbed.set(self.now());
+    }
+
+    /// Submits a message. Like a real client, retries until the system accepts it. Jobs wait for the
+    /// end of each attempt, so that only a race test can let one overtake its request.
+    pub(crate) async fn submit(&self, number: u32) -> Result<Option<Rejection>, RehearsalError> {
+        let message = message(number);
+        let mut deadline = None;
+        // The client waits and retries in real time.
+        let _hold = self.rehearsal.timekeeper().time().hold();
+        loop {
+            self.open_submissions.update(|count| count + 1);
+            self.withhold(|withholding| _ = withholding.insert(number));
+            let submission = self.rehearsal.client().submit(&message).await;
+            self.withhold(|withholding| _ = withholding.remove(&number));
+            self.open_submissions.update(|count| count - 1);
+            self.disturb();
+            let Submission::Rejected { reason, status } = submission? else {
+                return Ok(None);
+            };
+            if let Some(status) = status.filter(|status| is_refusal(*status))
+                && (self.is_race || self.is_repeating.get())
+            {
+                // An API may answer 409 while the first request with the same key is in progress.
+                if self.is_race || status >= 500 {
+                    self.refusals.borrow_mut().insert(number, status);
+                }
+                return Ok(None);
+            }
+            self.wait_for_servers().await?;
+            let limit = self.manifest().limits.idle;
+            let deadline = *deadline.get_or_insert_with(|| self.now() + limit);
+            let cause = self.rehearsal.observer().rejection_cause(&message, status);
+            if cause == RejectionCause::Command {
+                let reason =
+                    format!("the `messages.submit` command failed without a fault: {reason}");
+                return Ok(Some(Rejection { reason, cause }));
+            }
+            if !is_retryable(status) || self.now() >= deadline {
+                return Ok(Some(Rejection {
+                    cause,
+                    reason: format!("the system did not accept {message}: {reason}"),
+                }));
+            }
+            if status.is_none() {
+                self.uncertain_submission.get_or_init(|| reason);
+            }
+            self.has_repeated.set(true);
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Waits until the processes are ready, because a slow start says nothing about the system.
+    async fn wait_for_servers(&self) -> Result<(), RehearsalError> {
+        // The engine reports an error if a process misses its `ready_within`.
+        while is_starting(&self.rehearsal.pending_work().await?)
+            && self.calls().most_starts() <= MAX_STARTS
+        {
+            sleep(RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_repeated_submission(&self) -> bool {
+        self.has_repeated.get()
+    }
+
+    pub(crate) fn is_submitting(&self) -> bool {
+        self.open_submissions.get() > 0
+    }
+
+    pub(crate) fn uncertain_submission(&self) -> Option<String> {
+        self.uncertain_submission.get().cloned()
+    }
+
+    /// Like [`Self::submit`], but a restart may have removed the queue. Waits until a process
+    /// declares that queue again.
+    pub(crate) async fn submit_after_restart(
+        &self,
+        number: u32,
+    ) -> Result<Option<Rejection>, RehearsalError> {
+        let deadline = self.now() + self.manifest().limits.idle;
+        loop {
+            match self.submit(number).await {
+                Err(RehearsalError::Dependency(_)) if self.now() < deadline => {
+                    sleep(RETRY_DELAY).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns whether a broker pushes messages to `process`, so that it does not have to poll.
+    fn is_pushed(&self, process: &Incarnation) -> bool {
+        let mut queues = self.manifest().processes[&process.role].consumes.iter();
+        queues.any(|(dependency, _)| {
+            self.manifest().protocol_of(dependency).receive_mode() == Some(ReceiveMode::Pushed)
+        })
+    }
+
+    /// Returns the work that the queues, the processes and the manifest's backlogs show.
+    pub(crate) async fn pending(&self) -> Result<Vec<Reason>, RehearsalError> {
+        let mut reasons = self.rehearsal.pending_work().await?;
+        // Other brokers report their in-flight messages themselves.
+        reasons.retain(|reason| match reason {
+            Reason::InFlight { owner, .. } => self.is_pushed(owner),
+            reason => !reason.suggests_manifest_error(),
+        });
+        let starting = self.activity(|activity| activity.starting()).into_iter();
+        reasons.extend(starting.map(|process| Reason::Starting {
+            process: process.to_string(),
+        }));
+        Ok(reasons)
+    }
+
+    /// Waits until `check` returns `true`. It is called whenever the processes follow their routine,
+    /// with the work that is still pending and the time since the last activity.
+    ///
+    /// Returns the unfinished work if the [`TimeLimit`] passes first.
+    pub(crate) async fn watch(
+        &self,
+        mut check: impl AsyncFnMut(&[Reason], Duration) -> Result<bool, RehearsalError>,
+    ) -> Result<Option<Unfinished>, RehearsalError> {
+        let mut limit = TimeLimit::new(&self.manifest().limits, self.now());
+        let clock = self.rehearsal.timekeeper().time().clock();
+        let mut computed = 0;
+        loop {
+            // On a slow machine, a job can be silent for much longer than in the control runs.
+            if clock.is_some_and(|clock| clock.is_computing()) {
+                self.disturb();
+                computed += 1;
+            }
+            let (latest, was_steady) =
+                self.activity(|activity| (activity.latest(), activity.is_steady()));
+            let pending = self.pending().await?;
+            // The queues are read in several steps, so a message could move past them unnoticed.
+            let is_steady = was_steady && self.activity(|activity| activity.latest()) == latest;
+            if is_steady && !is_starting(&pending) && check(&pending, self.now() - latest).await? {
+                return Ok(None);
+            }
+            let unfinished = self.activity(|activity| {
+                limit.check(
+                    pending,
+                    activity.calls.most_starts(),
+                    activity.progress(self.messages) + computed,
+                    activity.now,
+                )
+            });
+            if unfinished.is_some() {
+                return Ok(unfinished);
+            }
+            let interval = poll_interval(self.now() - latest, self.is_skipping());
+            self.pass(interval).await;
+        }
+    }
+
+    /// Stops the deployment. `problems` are recorded in the history.
+    pub(crate) async fn end(mut self, conclusion: Conclusion, problems: Vec<String>) -> Ended {
+        let calls = self.calls().answered.clone();
+        let entries = self.rehearsal.history().entries();
+        self.rehearsal.conclude(conclusion, problems);
+        self.rehearsal.end().await;
+        // A timeline leaves out the calls that belong to no known message, unless they are cited.
+        let routine = self.routine();
+        let work = calls.iter().filter(|call| routine.is_work(call));
+        let work: HashSet<_> = work.map(|answered| answered.call.id).collect();
+        let cited = entries.iter().filter_map(|entry| match &entry.event {
+            Event::Called { call, .. } if work.contains(call) => Some(entry.seq),
+            _ => None,
+        });
+        let cited: Vec<u64> = cited.collect();
+        // The result does not depend on the timeline, and the report says if it is missing.
+        let _ = self.rehearsal.write_timeline(true, &cited);
+        Ended {
+            check: self.rehearsal.check(),
+            history: self.rehearsal.history().path().to_owned(),
+            entries,
+            calls,
+            refusals: self.rehearsal.refusals(),
+            network_warnings: self.rehearsal.network_warnings(),
+        }
+    }
+}

@@ -1,0 +1,768 @@
+//! Submits the workload of a test and injects its faults.
+//!
+//! The engine injects a fault that affects a single call. A longer fault holds the call, and this
+//! module then acts while the process waits.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use rehearsal_core::ids::{FaultId, Incarnation};
+use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times, shutdown_hold};
+use rehearsal_engine::rehearsal::{DeliveryOrder, ExpectedExit, Hit, Plan, Reason, RehearsalError};
+use rehearsal_manifest::{Manifest, Process, Submit};
+use rehearsal_run::Slot;
+use serde_json::Value;
+
+use crate::compare::State;
+use crate::judge::classify::Rejection;
+use crate::judge::finish::{CRASH_LOOP, MAX_CLIENT_TIMEOUT, MIN_PAUSE, Pace, TICK};
+use crate::judge::horizon::horizon;
+use crate::model::fault_kind::FaultKind;
+use crate::model::point::{BadField, CrashPoint, Phase, Site, TestCase};
+use crate::model::routine::Routine;
+use crate::system::activity::{BLOCKED, Others};
+use crate::system::clock::{sleep, wait_until};
+use crate::system::deployment::{Deployment, message};
+
+/// The ID of the first fault that is armed.
+const FIRST_FAULT: FaultId = FaultId(1);
+
+/// How long the first instance waits before a write at startup, so that the other one overtakes it.
+const STARTUP_HOLD: Duration = Duration::from_secs(3);
+
+/// Runs the part of a test that precedes its recovery.
+pub(crate) struct FaultPhase<'a> {
+    pub(crate) deployment: &'a Deployment,
+    pub(crate) slot: &'a Slot,
+    pub(crate) pace: Pace,
+    pub(crate) has_late_work: bool,
+}
+
+/// What happened while the faults were injected.
+#[derive(Default)]
+pub(crate) struct Injected {
+    /// The engine's faults, one for each part of the test that is injected at a call.
+    pub(crate) faults: Vec<FaultId>,
+    pub(crate) rejection: Option<Rejection>,
+    /// The reason why the fault could not have its full effect.
+    pub(crate) shortfall: Option<String>,
+    /// Facts about the faults that limit what a pass means.
+    pub(crate) notes: Vec<String>,
+    /// How long a process has waited for a call that is never answered, if it did not give up.
+    pub(crate) endless_wait: Option<Duration>,
+    /// Whether a process stopped waiting for a call that a race test held. That is an error for the
+    /// process, so any damage need not come from the race.
+    pub(crate) has_timed_out: bool,
+    /// The state just before the caller got its first permanent error.
+    pub(crate) state_at_error: Option<State>,
+}
+
+/// Adds to `plan` what a test needs before its deployment starts.
+pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
+    if test.fault == FaultKind::Restart {
+        let prepared = plan.prepare_restart(manifest, test.site.dependency());
+        prepared.expect("only possible restarts are planned");
+    }
+    if let (Site::Field(field), Submit::Queue(submit)) = (
+        &test.site,
+        manifest.messages.submit_of(test.kind.as_deref()),
+    ) {
+        plan.replace_body(message(1), damage_field(submit.body.clone(), field));
+    }
+    // Any other overlap of two jobs would be blamed on the fault.
+    if test.messages == 1 && !test.fault.overlaps() && !test.races_its_repeat() {
+        plan.set_delivery_order(DeliveryOrder::Spaced);
+    }
+    if test.fault == FaultKind::Race {
+        // The client must not give up on a request because the harness holds it.
+        plan.set_client_timeout(manifest.limits.step.max(3 * manifest.limits.idle));
+    }
+    let Some(point) = test.site.crash_point() else {
+        return;
+    };
+    let role = point.process.clone();
+    let is_scalable = |process: &&Process| {
+        // A server runs requests in parallel by itself. A periodic task meets itself in the race of
+        // two equal messages, so a race against another action shows only that conflict.
+        let needs_twin = !process.consumes.is_empty()
+            || test.races_at_startup()
+            || !process.listens && test.against.is_none();
+        test.fault.overlaps()
+            || test.fault == FaultKind::Race && needs_twin && !process.is_singleton
+    };
+    if let Some(process) = manifest.processes.get(&role).filter(is_scalable) {
+        plan.set_instances(role.clone(), process.instances.max(2));
+        if test.fault == FaultKind::Race && !test.races_at_startup() {
+            plan.set_delivery_order(DeliveryOrder::Spread);
+        }
+    }
+    if let Some(fault) = engine_fault(test, manifest, &Routine::default(), None)
+        .filter(|_| point.phase == Phase::Startup)
+    {
+        plan.arm(fault).expect("the fault names no message");
+        let instance = None;
+        plan.expect_exit(ExpectedExit { role, instance });
+    }
+}
+
+/// Removes `field` from `body`, or gives it a value of another type.
+fn damage_field(mut body: Value, field: &BadField) -> Value {
+    if let Some(fields) = body.as_object_mut()
+        && let Some(value) = fields.remove(&field.name).filter(|_| !field.is_missing)
+    {
+        let other = if value.is_string() {
+            7.into()
+        } else {
+            "seven".into()
+        };
+        fields.insert(field.name.clone(), other);
+    }
+    body
+}
+
+/// Returns the engine's fault for one part of a test, if its site is a call.
+fn engine_fault(
+    part: &TestCase,
+    manifest: &Manifest,
+    routine: &Routine,
+    after: Option<FaultId>,
+) -> Option<Fault> {
+    let point = part.site.crash_point()?;
+    let effect = match part.fault {
+        FaultKind::Kill => Effect::Signal(Signal::SIGKILL),
+        FaultKind::Terminate => Effect::Signal(Signal::SIGTERM),
+        FaultKind::LostRequest => Effect::LoseRequest,
+        FaultKind::LostReply | FaultKind::Unanswered => Effect::LoseReply,
+        FaultKind::Rejected | FaultKind::Unavailable => {
+            let protocol = manifest.protocol_of(&point.call.dependency);
+            Effect::ErrorReply(protocol.terms().transient_error.to_owned())
+        }
+        FaultKind::PermanentError => Effect::ErrorReply(
+            manifest
+                .protocol_of(&point.call.dependency)
+                .permanent_error()?
+                .to_owned(),
+        ),
+        FaultKind::Duplicated => Effect::Duplicate,
+        FaultKind::KillChild => Effect::KillChild,
+        FaultKind::BadMessage | FaultKind::CancelConsumer => return None,
+        // Nothing could release a hold, because a test gets its deployment only once that is ready.
+        FaultKind::Race if part.races_at_startup() => Effect::Delay(STARTUP_HOLD),
+        FaultKind::Redelivered
+        | FaultKind::Race
+        | FaultKind::Hang
+        | FaultKind::Paused
+        | FaultKind::Restart => Effect::Hold(None),
+    };
+    let times = match point.nth {
+        _ if part.every => Times::Every,
+        nth if part.fault.hits_retries() => Times::From(nth),
+        nth => Times::Nth(nth),
+    };
+    // An idle process can make the same call, and must not trigger the fault (`one-script`).
+    let idle_values = routine.idle_values(&point.process, &point.call, point.reply);
+    let idle_values = idle_values.filter(|_| point.phase != Phase::Idle);
+    let point = Point::Exact {
+        except: idle_values.into_iter().flatten().copied().collect(),
+        only: None,
+        role: point.process.clone(),
+        call: point.call.clone(),
+        reply: point.reply,
+        after,
+    };
+    // The explorer itself reports a fault that was never triggered.
+    Some(Fault::new(effect, point, MessageFilter::Any, times).with_optional(true))
+}
+
+/// Waits until a process has exited after SIGTERM. Like an orchestrator, kills the process if that
+/// takes longer than its `stop_within`.
+pub(crate) async fn kill_if_slow_to_exit(
+    deployment: &Deployment,
+    process: &Incarnation,
+) -> Result<(), RehearsalError> {
+    let rehearsal = deployment.rehearsal();
+    let has_exited = || !rehearsal.incarnations().contains(process);
+    let grace = deployment.manifest().processes[&process.role].stop_within;
+    if !wait_until(grace, has_exited).await {
+        let killed = rehearsal.signal_one(process.clone(), Signal::SIGKILL).await;
+        killed.or_else(|error| if has_exited() { Ok(()) } else { Err(error) })?;
+    }
+    deployment.disturb();
+    Ok(())
+}
+
+impl FaultPhase<'_> {
+    /// Submits `messages` messages at once, and injects the faults of `test`, if there is one.
+    pub(crate) async fn run(
+        &self,
+        test: Option<&TestCase>,
+        messages: u32,
+    ) -> Result<Injected, RehearsalError> {
+        let mut injected = Injected::default();
+        let Some(test) = test.filter(|test| test.fault != FaultKind::BadMessage) else {
+            injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
+        };
+        if test.fault == FaultKind::CancelConsumer {
+            let count = self
+                .deployment
+                .rehearsal()
+                .cancel_consumers(test.site.dependency())
+                .await;
+            injected.shortfall =
+                (count == 0).then(|| "no process had subscribed to a queue".to_owned());
+            injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
+        }
+        let Site::Call(point) = &test.site else {
+            injected.rejection = self.restart_around_workload(test).await?;
+            return Ok(injected);
+        };
+        let rehearsal = self.deployment.rehearsal();
+        let parts: Vec<&TestCase> = test.parts().collect();
+        if point.phase == Phase::Startup {
+            injected.faults.push(FIRST_FAULT);
+        }
+        if test.races_at_startup() {
+            self.deployment
+                .watch(async |pending, _| Ok(!pending.iter().any(Reason::is_caused_by_fault)))
+                .await?;
+            injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
+        }
+        for part in &parts[injected.faults.len()..] {
+            let fault = engine_fault(
+                part,
+                rehearsal.manifest(),
+                &self.deployment.routine(),
+                injected.faults.last().copied(),
+            );
+            injected
+                .faults
+                .extend(fault.map(|fault| rehearsal.arm(fault)));
+        }
+        let error_hold = self.hold_first_error(test);
+        let completion = self.complete_faults(test, error_hold, &mut injected);
+        let submit = rehearsal
+            .manifest()
+            .messages
+            .submit_of(test.kind.as_deref());
+        let is_direct = matches!(submit, Submit::Queue(_));
+        let holds_first = test.fault.overlaps() || test.fault == FaultKind::Race;
+        (injected.rejection, injected.shortfall) = if test.fault == FaultKind::Restart && is_direct
+        {
+            // A broker can deliver a message before it has stored and confirmed it.
+            (self.submit(1, messages).await?, completion.await?)
+        } else if point.phase == Phase::Work {
+            // The other messages of an overlap are submitted while the first one is held.
+            let last = if holds_first { 1 } else { messages };
+            tokio::try_join!(self.submit(1, last), completion)?
+        } else {
+            let shortfall = completion.await?;
+            (self.submit(1, messages).await?, shortfall)
+        };
+        let is_held = !rehearsal.hits(injected.faults[0]).is_empty();
+        if holds_first && !is_held {
+            // The state is still compared with that of all messages.
+            self.submit(2, messages).await?;
+        }
+        Ok(injected)
+    }
+
+    /// Arms a fault that delays the first permanent error of `test`, so that the state can be read
+    /// before the job reacts.
+    fn hold_first_error(&self, test: &TestCase) -> Option<FaultId> {
+        if test.fault != FaultKind::PermanentError {
+            return None;
+        }
+        let held = TestCase {
+            fault: FaultKind::Hang,
+            ..test.clone()
+        };
+        let rehearsal = self.deployment.rehearsal();
+        let fault = engine_fault(
+            &held,
+            rehearsal.manifest(),
+            &self.deployment.routine(),
+            None,
+        )?;
+        Some(rehearsal.arm(fault))
+    }
+
+    /// Waits for each armed fault of `test` in turn, and completes it. Returns the reason if one
+    /// fell short.
+    async fn complete_faults(
+        &self,
+        test: &TestCase,
+        error_hold: Option<FaultId>,
+        injected: &mut Injected,
+    ) -> Result<Option<String>, RehearsalError> {
+        let mut parts: Vec<_> = test.parts().zip(injected.faults.clone()).collect();
+        // The first hold of a race completes the second one too.
+        let second_hold = parts
+            .pop_if(|(part, _)| {
+                part.fault == FaultKind::Race && test.then.as_deref() == Some(*part)
+            })
+            .map(|(_, fault)| fault);
+        let mut shortfall = None;
+        for (part, fault) in parts {
+            let hit = self.wait_for_hit(fault).await?;
+            if let Some(hold) = error_hold {
+                // The held job may have locked a table. Its calls alone then show what it has recorded.
+                injected.state_at_error = self.deployment.state().await.ok();
+                self.deployment.rehearsal().disarm(hold);
+            }
+            let Some(hit) = hit else {
+                continue;
+            };
+            if part.fault == FaultKind::Race || part.fault.overlaps() {
+                self.deployment.release_deliveries();
+            }
+            if part.fault == FaultKind::Hang {
+                injected.endless_wait = self.wait_for_timeout(fault, &hit).await;
+            }
+            if part.fault == FaultKind::Race {
+                (shortfall, injected.has_timed_out) =
+                    self.race(part, (fault, second_hold), &hit).await?;
+            }
+            let notes = &mut injected.notes;
+            shortfall = shortfall.or(self.complete_fault(part, fault, &hit, notes).await?);
+            self.deployment.disturb();
+        }
+        Ok(shortfall)
+    }
+
+    async fn submit(&self, first: u32, last: u32) -> Result<Option<Rejection>, RehearsalError> {
+        let mut rejection = None;
+        for number in first..=last {
+            rejection = rejection.or(self.deployment.submit(number).await?);
+        }
+        Ok(rejection)
+    }
+
+    async fn restart_around_workload(
+        &self,
+        test: &TestCase,
+    ) -> Result<Option<Rejection>, RehearsalError> {
+        let restart = async || {
+            let rehearsal = self.deployment.rehearsal();
+            let restarted = rehearsal.restart_dependency(test.site.dependency()).await;
+            self.deployment.disturb();
+            restarted
+        };
+        if matches!(test.site, Site::BeforeWorkload(_)) {
+            restart().await?;
+            return match self.deployment.submit_after_restart(1).await? {
+                None => self.submit(2, test.messages).await,
+                rejection => Ok(rejection),
+            };
+        }
+        let rejection = self.submit(1, test.messages).await?;
+        let is_done = async |pending: &[Reason], quiet| {
+            Ok(pending.is_empty() && quiet > self.pace.job_pause())
+        };
+        self.deployment.watch(is_done).await?;
+        restart().await?;
+        Ok(rejection)
+    }
+
+    /// Waits until `fault` is triggered. Gives up once the system has finished its work.
+    async fn wait_for_hit(&self, fault: FaultId) -> Result<Option<Hit>, RehearsalError> {
+        let hit = || self.deployment.rehearsal().hits(fault).into_iter().next();
+        let observe = self.deployment.manifest().limits.observe + self.pace.job_pause();
+        let finished = self.deployment.watch(async |pending, quiet| {
+            // A submit command can load for a long time before it makes its first call.
+            if self.deployment.is_submitting() {
+                return Ok(false);
+            }
+            if quiet > self.pace.job_pause() && !self.deployment.is_skipping() {
+                self.slot.release();
+            }
+            Ok((pending.is_empty() || self.has_late_work) && quiet > observe)
+        });
+        let finished = async {
+            finished.await?;
+            if self.has_late_work {
+                self.deployment
+                    .skip_until(horizon(self.deployment.manifest()), self.pace, || false)
+                    .await;
+            }
+            Ok::<_, RehearsalError>(())
+        };
+        let triggered = async {
+            // A held call waits for this loop, so it polls faster than the others.
+            while hit().is_none() {
+                sleep(TICK / 4).await;
+            }
+        };
+        tokio::select! {
+            () = triggered => {}
+            finished = finished => finished?,
+        }
+        Ok(hit())
+    }
+
+    /// Completes a fault that has been triggered. Returns the reason if it fell short.
+    async fn complete_fault(
+        &self,
+        part: &TestCase,
+        fault: FaultId,
+        hit: &Hit,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<String>, RehearsalError> {
+        let rehearsal = self.deployment.rehearsal();
+        let result = match part.fault {
+            FaultKind::Terminate => {
+                let hold = shutdown_hold(rehearsal.manifest(), &hit.incarnation.role);
+                let has_exited = || !rehearsal.incarnations().contains(&hit.incarnation);
+                // A process that does not exit at once is waiting for its held call.
+                if !wait_until(MIN_PAUSE, has_exited).await {
+                    self.slot.release();
+                    wait_until(hold.saturating_sub(MIN_PAUSE), has_exited).await;
+                }
+                return kill_if_slow_to_exit(self.deployment, &hit.incarnation)
+                    .await
+                    .map(|()| None);
+            }
+            FaultKind::Unavailable | FaultKind::Unanswered => {
+                if !self.wait_until_given_up(part, fault, hit).await {
+                    let note = "the caller was still retrying after half of `limits.idle`, so \
+                        giving up was not tested";
+                    notes.push(note.to_owned());
+                }
+                Ok(None)
+            }
+            FaultKind::Restart => {
+                let restarted = rehearsal.restart_dependency(part.site.dependency()).await;
+                restarted.map(|()| None)
+            }
+            kind if kind.overlaps() => self.overlap(part, hit).await,
+            _ => return Ok(None),
+        };
+        // This also releases a call that the fault holds.
+        rehearsal.disarm(fault);
+        result
+    }
+
+    /// Waits until the caller gives up on a held call. Returns how long it has waited if it does not.
+    async fn wait_for_timeout(&self, fault: FaultId, hit: &Hit) -> Option<Duration> {
+        let deployment = self.deployment;
+        let limit = deployment.manifest().limits.idle;
+        let has_given_up = || {
+            deployment
+                .rehearsal()
+                .open_calls()
+                .iter()
+                .all(|call| call.id != hit.call)
+        };
+        deployment.rehearsal().timekeeper().abandon(hit.call);
+        let waited = async {
+            if !deployment
+                .skip_until(MAX_CLIENT_TIMEOUT.max(limit), self.pace, || false)
+                .await
+            {
+                self.slot.release();
+                deployment.pass((hit.at + limit) - deployment.now()).await;
+            }
+        };
+        let given_up = async {
+            while !has_given_up() {
+                sleep(TICK / 4).await;
+            }
+        };
+        tokio::select! {
+            () = waited => {}
+            () = given_up => {}
+        }
+        let endless_wait = (!has_given_up()).then(|| deployment.now() - hit.at);
+        deployment.rehearsal().disarm(fault);
+        endless_wait
+    }
+
+    /// Replaces the permanent error `fault` with one that hits only the request that it has refused.
+    pub(crate) fn narrow_error(&self, test: &TestCase, fault: FaultId) -> Option<FaultId> {
+        let rehearsal = self.deployment.rehearsal();
+        let mut narrow =
+            engine_fault(test, rehearsal.manifest(), &self.deployment.routine(), None)?;
+        narrow.scope.times = Times::Every;
+        if let Point::Exact { only, .. } = &mut narrow.scope.point {
+            *only = Some(rehearsal.hits(fault).first()?.values[0]);
+        }
+        Some(rehearsal.arm(narrow))
+    }
+
+    /// Returns whether the call at `point` succeeds at any time after `since`. `refusal` is the fault
+    /// that still fails it for an earlier message.
+    pub(crate) async fn gets_through(
+        &self,
+        point: &CrashPoint,
+        since: Instant,
+        refusal: Option<FaultId>,
+    ) -> bool {
+        let deployment = self.deployment;
+        let is_through = || {
+            let refused = refusal
+                .map(|fault| deployment.rehearsal().hits(fault))
+                .unwrap_or_default();
+            deployment
+                .calls()
+                .answered
+                .iter()
+                .map(|answered| &answered.call)
+                .any(|call| {
+                    call.began > since
+                        && point.call.covers(&call.normalized)
+                        && refused.iter().all(|hit| hit.call != call.id)
+                })
+        };
+        let last_start = deployment.calls().most_starts() + CRASH_LOOP;
+        let is_over = || is_through() || deployment.calls().most_starts() > last_start;
+        deployment
+            .wait_until(deployment.manifest().limits.idle, is_over)
+            .await;
+        // A circuit breaker lets the next message through after a while.
+        deployment
+            .skip_until(horizon(deployment.manifest()), self.pace, is_through)
+            .await;
+        is_through()
+    }
+
+    /// Lets the other jobs of the first message and then the second message run while a call is
+    /// held, and releases that call. If `second_hold` stops another actor, that one goes on last.
+    ///
+    /// Returns the reason if no other actor ran, and whether a held caller timed out.
+    async fn race(
+        &self,
+        test: &TestCase,
+        (fault, second_hold): (FaultId, Option<FaultId>),
+        hit: &Hit,
+    ) -> Result<(Option<String>, bool), RehearsalError> {
+        let deployment = self.deployment;
+        let rehearsal = self.deployment.rehearsal();
+        let limits = &deployment.manifest().limits;
+        rehearsal.set_held(Some(hit.incarnation.clone()));
+        if self.has_late_work {
+            // The timer of a second instance fires a moment later, because it has started later.
+            sleep(limits.observe).await;
+        }
+        let second_hit = || rehearsal.hits(second_hold?).into_iter().next();
+        let is_stopped = |others| others == Others::Blocked || second_hit().is_some();
+        let is_done = |others| others == Others::Silent || is_stopped(others);
+        // A crash closes the connection too.
+        let has_timed_out = |hit: &Hit| {
+            !deployment.activity(|activity| activity.is_open(hit.call))
+                && rehearsal.incarnations().contains(&hit.incarnation)
+        };
+        self.wait_for_others(hit, hit.at, limits.idle, is_done)
+            .await?;
+        let is_submitted = Cell::new(false);
+        let second = async {
+            let rejection = if test.races_its_repeat() {
+                deployment.repeat().await
+            } else {
+                deployment.submit(2).await
+            };
+            is_submitted.set(true);
+            rejection
+        };
+        // A server with one thread cannot answer while it is held. A command can load for longer.
+        let patience = match rehearsal.observer().submit_of(&message(test.messages)) {
+            Submit::Request(it) if it.role == hit.incarnation.role => limits.observe,
+            _ => limits.idle,
+        };
+        let release = async {
+            let has_ended = |others| is_submitted.get() || is_stopped(others);
+            if self
+                .wait_for_others(hit, self.deployment.now(), patience, has_ended)
+                .await?
+                != Others::Blocked
+            {
+                self.wait_for_others(hit, self.deployment.now(), limits.idle, is_done)
+                    .await?;
+            }
+            let has_run = deployment.activity(|activity| activity.has_other_actor_run(hit.call, hit.at))
+                // The lock also keeps out a worker that waits for it in its poll.
+                || rehearsal.has_lock_waits().await?;
+            let mut is_late = has_timed_out(hit);
+            rehearsal.disarm(fault);
+            if let Some(hit) = second_hit() {
+                rehearsal.set_held(Some(hit.incarnation.clone()));
+                self.wait_for_others(&hit, self.deployment.now(), limits.idle, |others| {
+                    others != Others::Working
+                })
+                .await?;
+                is_late |= has_timed_out(&hit);
+            }
+            if let Some(fault) = second_hold {
+                rehearsal.disarm(fault);
+            }
+            rehearsal.set_held(None);
+            Ok((has_run, is_late))
+        };
+        let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
+        let unopposed =
+            (!has_run).then(|| "no other job or request ran while the call was held".to_owned());
+        Ok((
+            rejection.map(|rejection| rejection.reason).or(unopposed),
+            has_timed_out,
+        ))
+    }
+
+    /// Waits up to `timeout` until `is_done` accepts what the other actors have done after `since`.
+    async fn wait_for_others(
+        &self,
+        hit: &Hit,
+        since: Instant,
+        timeout: Duration,
+        is_done: impl Fn(Others) -> bool,
+    ) -> Result<Others, RehearsalError> {
+        let deadline = self.deployment.now() + timeout;
+        let pause = self.pace.job_pause();
+        loop {
+            let has_lock_wait = self.deployment.rehearsal().has_lock_waits().await?;
+            let held = (&hit.incarnation, hit.call);
+            let others = self
+                .deployment
+                .activity(|activity| activity.others(held, since, pause, has_lock_wait));
+            if is_done(others) || self.deployment.now() >= deadline {
+                return Ok(others);
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    /// Waits until the caller stops retrying: it exits, settles or receives a message, or falls
+    /// silent. Returns `false` if it keeps retrying.
+    async fn wait_until_given_up(&self, part: &TestCase, fault: FaultId, first: &Hit) -> bool {
+        let limits = &self.deployment.manifest().limits;
+        let failing = part.site.crash_point().map(|point| &point.call);
+        let has_given_up = || {
+            let hits = self.deployment.rehearsal().hits(fault);
+            let attempts: Vec<Instant> = hits.iter().map(|hit| hit.at).collect();
+            self.deployment
+                .activity(|activity| activity.has_given_up(&first.incarnation, failing, &attempts))
+        };
+        if !wait_until(self.pace.job_pause(), has_given_up).await {
+            self.slot.release();
+        }
+        // The other half of the time limit is left for the recovery.
+        self.deployment
+            .wait_until(limits.idle / 2, has_given_up)
+            .await
+    }
+
+    /// Lets other instances work while one is held: first on the other messages, and then on the
+    /// held instance's own message.
+    async fn overlap(&self, test: &TestCase, hit: &Hit) -> Result<Option<String>, RehearsalError> {
+        let rehearsal = self.deployment.rehearsal();
+        let held = &hit.incarnation;
+        let limits = &rehearsal.manifest().limits;
+        let is_paused = test.fault == FaultKind::Paused;
+        if is_paused {
+            rehearsal.signal_one(held.clone(), Signal::SIGSTOP).await?;
+        }
+        let mut since = hit.at;
+        if test.messages > 1 {
+            self.submit(2, test.messages).await?;
+            if wait_until(limits.observe, || self.has_taken_over(held, since)).await {
+                wait_until(limits.idle, || self.are_others_done(held, since)).await;
+            }
+            since = self.deployment.now();
+        }
+        let has_expired = rehearsal.expire_deliveries(held).await > 0;
+        // Only a suspended process stops renewing a lease that the harness cannot end.
+        let has_lease = has_expired
+            || is_paused
+                && self
+                    .deployment
+                    .activity(|activity| activity.may_hold_lease(held));
+        let timeout = match (has_expired, has_lease) {
+            // The message is visible, so another instance gets it with its next poll.
+            (true, _) => 2 * limits.observe,
+            // The lease ends after the system's own timeout.
+            (false, true) => limits.idle,
+            // No takeover is expected, but another instance may still try and be blocked.
+            (false, false) => self.pace.job_pause() + BLOCKED,
+        };
+        let has_taken_over = || self.has_taken_over(held, since);
+        if !wait_until(self.pace.job_pause(), has_taken_over).await {
+            self.slot.release();
+        }
+        let has_taken_over = wait_until(timeout, has_taken_over).await;
+        if has_taken_over {
+            wait_until(limits.idle, || self.are_others_done(held, since)).await;
+            if is_paused {
+                self.wait_for_second_takeover(hit).await?;
+            }
+        }
+        if is_paused && rehearsal.incarnations().contains(held) {
+            rehearsal.signal_one(held.clone(), Signal::SIGCONT).await?;
+        }
+        Ok(match has_taken_over {
+            false if has_lease => Some(format!("no other instance took over within {timeout:?}")),
+            false if test.fault == FaultKind::Redelivered => {
+                Some("the harness could not end the lease at that moment".to_owned())
+            }
+            _ => None,
+        })
+    }
+
+    /// Gives the other instances one more delivery if they have left the message in its queue. The
+    /// first comes so early that a lease in a database still protects the suspended process.
+    async fn wait_for_second_takeover(&self, hit: &Hit) -> Result<(), RehearsalError> {
+        let deployment = self.deployment;
+        let held = &hit.incarnation;
+        let pending = deployment.pending().await?;
+        if !pending
+            .iter()
+            .any(|reason| matches!(reason, Reason::Queue { .. }))
+            || deployment.rehearsal().has_lock_waits().await?
+        {
+            return Ok(());
+        }
+        let since = deployment.now();
+        let limit = deployment.manifest().limits.idle;
+        deployment.rehearsal().timekeeper().abandon(hit.call);
+        let has_received =
+            || deployment.activity(|activity| activity.has_other_received(held, since));
+        if deployment.wait_until(limit, has_received).await {
+            wait_until(limit, || self.are_others_done(held, since)).await;
+        }
+        Ok(())
+    }
+
+    fn has_taken_over(&self, held: &Incarnation, since: Instant) -> bool {
+        self.deployment
+            .activity(|activity| activity.has_taken_over(held, since))
+    }
+
+    fn are_others_done(&self, held: &Incarnation, since: Instant) -> bool {
+        let pause = self.pace.job_pause();
+        self.deployment
+            .activity(|activity| activity.are_others_done(held, since, pause))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn bad_field_is_removed_or_gets_another_type() {
+        let damaged = |name: &str, is_missing| {
+            let field = BadField {
+                process: "worker".into(),
+                dependency: "queue".into(),
+                name: name.to_owned(),
+                is_missing,
+            };
+            damage_field(json!({"a": "x", "b": 1}), &field)
+        };
+        assert_eq!(damaged("a", true), json!({"b": 1}));
+        assert_eq!(damaged("a", false), json!({"a": 7, "b": 1}));
+        assert_eq!(damaged("b", false), json!({"a": "x", "b": "seven"}));
+    }
+}

@@ -1,0 +1,8 @@
+//! Drives one running deployment, for a control run or a test.
+
+pub(crate) mod activity;
+pub(crate) mod clock;
+pub(crate) mod deployment;
+pub(crate) mod inject;
+pub(crate) mod project_files;
+pub(crate) mod timings;

@@ -1,0 +1,130 @@
+//! Where the time of an exploration has gone.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::system::clock::now;
+
+/// A part of an exploration. No part contains another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Part {
+    Controls,
+    FurtherControls,
+    Start,
+    Fault,
+    Settle,
+    Watch,
+    Horizon,
+    CarefulHorizon,
+    Stop,
+    SourceLines,
+}
+
+impl Part {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Controls => "control runs",
+            Self::FurtherControls => "further control runs",
+            Self::Start => "start",
+            Self::Fault => "workload and fault",
+            Self::Settle => "restart and settle",
+            Self::Watch => "watch for late work",
+            Self::Horizon => "horizon",
+            Self::CarefulHorizon => "horizon, in careful steps",
+            Self::Stop => "stop and check",
+            Self::SourceLines => "source lines",
+        }
+    }
+}
+
+/// The real time that each phase took, summed over all tests. Its `Display` is the output of
+/// `--timings`. Clones share their records.
+#[derive(Clone, Debug, Default)]
+pub struct Timings(Arc<Mutex<Records>>);
+
+#[derive(Debug, Default)]
+struct Records {
+    parts: BTreeMap<Part, Vec<Duration>>,
+    /// Why each test began to skip to the horizon.
+    horizons: BTreeMap<String, String>,
+}
+
+/// Measures one part until it is dropped.
+pub(crate) struct Timer<'a> {
+    timings: &'a Timings,
+    part: Part,
+    started: Instant,
+}
+
+impl Drop for Timer<'_> {
+    fn drop(&mut self) {
+        self.timings.add(self.part, now() - self.started);
+    }
+}
+
+impl Timings {
+    pub(crate) fn begin(&self, part: Part) -> Timer<'_> {
+        Timer {
+            timings: self,
+            part,
+            started: now(),
+        }
+    }
+
+    fn add(&self, part: Part, duration: Duration) {
+        self.records().parts.entry(part).or_default().push(duration);
+    }
+
+    pub(crate) fn explain_horizon(&self, test: String, reason: String) {
+        self.records().horizons.entry(test).or_insert(reason);
+    }
+
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Display for Timings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let records = self.records();
+        let total: Duration = records.parts.values().flatten().sum();
+        writeln!(f, "timings (tests that run in parallel add up):")?;
+        for (part, durations) in &records.parts {
+            let sum: Duration = durations.iter().sum();
+            let percent = 100.0 * sum.div_duration_f64(total);
+            let seconds = sum.as_secs_f64();
+            writeln!(
+                f,
+                "  {:26}{seconds:7.1} s{percent:4.0} %{:5}x",
+                part.label(),
+                durations.len()
+            )?;
+        }
+        for (test, reason) in &records.horizons {
+            writeln!(f, "to the horizon: {test}, because {reason}")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sums_each_part_and_names_each_test_once() {
+        let timings = Timings::default();
+        for part in [Part::Horizon, Part::Start, Part::Horizon, Part::Horizon] {
+            timings.clone().add(part, Duration::from_secs(2));
+            timings.explain_horizon("kill".to_owned(), "orders differs".to_owned());
+        }
+        insta::assert_snapshot!(timings, @r"
+        timings (tests that run in parallel add up):
+          start                         2.0 s  25 %    1x
+          horizon                       6.0 s  75 %    3x
+        to the horizon: kill, because orders differs
+        ");
+    }
+}
