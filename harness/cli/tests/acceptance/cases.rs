@@ -243,6 +243,7 @@ cases! {
     name_drawn_at_startup,
     retry_waits_in_memory,
     streaq_polls_often,
+    slow_cron_repairs,
     sweeper_repairs_late,
     heartbeat_outlives_crash,
     forked_ruby_worker,

@@ -30,6 +30,11 @@ const LOGIN_TIME: Duration = Duration::from_secs(1);
 const STATEMENT_TIME: Duration = Duration::from_millis(250);
 /// A wait that has taken this much real time is given up, however far it has come.
 const MAX_REAL_TIME: Duration = Duration::from_mins(10);
+/// A system that has slept through this much of a wait has no busy loop. If it stays awake after that,
+/// a timer has started some work, such as a cron job that first loads the whole application.
+const SLEEP_PROOF: Duration = Duration::from_secs(30);
+/// That work gets this multiple of [`WaitOptions::max_stall`], because the machine may be busy.
+const LATE_WORK_PATIENCE: u32 = 6;
 /// A start takes real time, so a crash loop would need minutes to reach the horizon.
 const MAX_RESTARTS: usize = 12;
 
@@ -162,6 +167,8 @@ impl Timekeeper {
             options,
             course,
             started: clock.now(),
+            skipped_before: clock.skipped(),
+            has_stalled: false,
             deadline: Instant::now() + MAX_REAL_TIME,
             reported: clock.now(),
             restarts: Restarts::new(self.processes.ids()),
@@ -277,6 +284,8 @@ pub struct LongWait<'a> {
     options: WaitOptions,
     course: Course,
     started: Instant,
+    skipped_before: Duration,
+    has_stalled: bool,
     /// The real time at which the wait is given up.
     deadline: Instant,
     /// Earlier calls have been reported as [`Passed::Activity`].
@@ -337,6 +346,11 @@ impl LongWait<'_> {
         self.course.has_leaped()
     }
 
+    /// Returns whether the wait was cut short during work that a timer has started.
+    pub fn has_interrupted_work(&self) -> bool {
+        self.has_stalled && self.clock.skipped() >= self.skipped_before + SLEEP_PROOF
+    }
+
     /// Returns the periodic writes that a leap has left out. Each may have renewed a lease.
     pub fn paused_heartbeats(&self) -> &[Arc<NormalizedCall>] {
         &self.paused_heartbeats
@@ -350,10 +364,15 @@ impl LongWait<'_> {
         let clock = self.clock;
         let options = self.options;
         let deadline = self.deadline;
+        let skipped_before = self.skipped_before;
         keeper.state().stepped = Instant::now();
         let stalled = async {
             loop {
-                let limit = deadline.min(keeper.state().stepped + options.max_stall);
+                let patience = patience(
+                    options.max_stall,
+                    clock.skipped().saturating_sub(skipped_before),
+                );
+                let limit = deadline.min(keeper.state().stepped + patience);
                 if Instant::now() >= limit {
                     break;
                 }
@@ -366,7 +385,10 @@ impl LongWait<'_> {
         let passed = tokio::select! {
             skipped = clock.skip(end, self) => skipped.err().map(Passed::Blocked),
             () = crash_loop.notified() => Some(Passed::CutShort),
-            () = stalled => Some(Passed::CutShort),
+            () = stalled => {
+                self.has_stalled = true;
+                Some(Passed::CutShort)
+            }
         };
         let mut state = keeper.state();
         let now = clock.now();
@@ -465,6 +487,15 @@ impl System for LongWait<'_> {
     }
 }
 
+/// Returns for how long a system may stay busy in a wait that has `skipped` this much so far.
+fn patience(max_stall: Duration, skipped: Duration) -> Duration {
+    if skipped >= SLEEP_PROOF {
+        max_stall * LATE_WORK_PATIENCE
+    } else {
+        max_stall
+    }
+}
+
 /// Returns whether `call` stores nothing, so that it cannot renew a lease. Celery publishes an event
 /// every two seconds.
 fn is_broadcast(call: &NormalizedCall) -> bool {
@@ -489,5 +520,15 @@ mod tests {
             assert!(!restarts.is_crash_loop(vec![Pid::from_raw(crashing)]));
         }
         assert!(restarts.is_crash_loop(vec![Pid::from_raw(99)]));
+    }
+
+    #[test]
+    fn a_cron_job_gets_more_time_than_a_busy_loop() {
+        let limit = Duration::from_secs(20);
+        assert_eq!(patience(limit, Duration::ZERO), limit);
+        assert_eq!(
+            patience(limit, Duration::from_mins(1)),
+            Duration::from_mins(2)
+        );
     }
 }

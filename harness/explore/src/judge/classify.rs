@@ -201,6 +201,14 @@ impl Assessment {
                 timer,
                 time_limit(unfinished, manifest),
             );
+        } else if is_incomplete && unfinished.is_progressing && unfinished.waited.is_some() {
+            // A sweeper may be repairing this very state (`slow-cron-repairs`).
+            self.add_limit(
+                Mark::Inconclusive,
+                "the state below",
+                Some("the system is still working"),
+                time_limit(unfinished, manifest),
+            );
         } else if is_incomplete && has_extra_record {
             // The extra record may be a job that is still waiting, or one that was given up.
             let (limit, advice) = time_limit(unfinished, manifest);
@@ -689,5 +697,25 @@ mod tests {
                 .into_iter()
                 .any(is_retryable)
         );
+    }
+
+    #[test]
+    fn work_is_not_lost_if_the_wait_has_ended_during_a_periodic_task() {
+        let mark = |is_progressing| {
+            let unfinished = Unfinished {
+                reasons: Vec::new(),
+                is_progressing,
+                waited: Some(std::time::Duration::from_hours(1)),
+            };
+            let mut assessment = Assessment::default();
+            assessment.add_state(
+                &comparison(&[DifferenceKind::Missing]),
+                Some(&unfinished),
+                &manifest(""),
+            );
+            assessment.mark()
+        };
+        assert_eq!(mark(true), Mark::Inconclusive);
+        assert_eq!(mark(false), Mark::Lost);
     }
 }

@@ -791,6 +791,7 @@ impl<'a> Trial<'a> {
                 });
                 let unfinished = settled.unfinished.get_or_insert_default();
                 unfinished.update(reasons, wait.waited(), &passed);
+                unfinished.is_progressing |= wait.has_interrupted_work();
                 wait.set_idle(settled.is_idle());
             }
             let is_over = passed != Passed::Activity;
