@@ -8,9 +8,10 @@ import os
 import socket
 import sys
 
+# The next import can already leave a candidate, whose copies are not scouts.
+scout = os.getpid()
 wsgi = importlib.import_module("django.core.wsgi")
 get_application = wsgi.get_wsgi_application
-scout = os.getpid()
 
 
 def import_for_requests():

@@ -158,4 +158,30 @@ mod tests {
             "other.so:/run/preload.so"
         );
     }
+
+    #[test]
+    fn only_a_scout_imports_the_views_early() {
+        // `colorsys` stands for the views, because nothing else imports it.
+        const SERVER: &str = "
+import os, sys
+from types import SimpleNamespace as Module
+wsgi = sys.modules['django.core.wsgi'] = Module(get_wsgi_application=lambda: 'app')
+sys.modules['django.conf'] = Module(settings=Module(ROOT_URLCONF='colorsys'))
+sys.addaudithook(lambda event, _: event.startswith('rehearse.') and print(event))
+exec(sys.argv[1], {})
+if os.fork():
+    os.wait()
+print(wsgi.get_wsgi_application(), 'colorsys' in sys.modules)
+";
+        let hook = str::from_utf8(PYTHON_HOOK).unwrap();
+        let output = std::process::Command::new("python3")
+            .args(["-c", SERVER, hook])
+            .output()
+            .unwrap();
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout),
+            "app False\nrehearse.importing\nrehearse.imported\napp True\n",
+            "{output:?}"
+        );
+    }
 }
