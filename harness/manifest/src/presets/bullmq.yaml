@@ -13,6 +13,8 @@ redis:
     - bull:{queue}:metrics*
     - bull:{queue}:pc
     - bull:{queue}:stalled*
+    # A repeated enqueue shifts the IDs of all later jobs, so an ID says nothing about the arguments.
+    - bull:{queue}:*.data
     # These fields of a job count its attempts and record its last error.
     - bull:{queue}:*.atm
     - bull:{queue}:*.ats
