@@ -23,6 +23,7 @@ pub mod private_dir;
 pub mod redact;
 pub mod secret;
 pub mod sql;
+pub mod stack_trace;
 pub mod state;
 pub mod text;
 pub mod timestamps;

@@ -4,11 +4,10 @@
 //! way would pass.
 
 use std::fmt;
-use std::sync::LazyLock;
 
-use regex::Regex;
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::normalized::Signature;
+use rehearsal_core::stack_trace::FRAME;
 use rehearsal_core::url::match_path;
 use rehearsal_engine::rehearsal::AnsweredCall;
 use rehearsal_manifest::Manifest;
@@ -16,15 +15,6 @@ use rehearsal_manifest::protocol::http::ReplyBody;
 
 use crate::model::flow::Flow;
 
-/// Matches one frame of a stack trace, as the runtimes print it.
-static FRAME: LazyLock<Regex> = LazyLock::new(|| {
-    let python = r#"^\s+File ".+", line \d+"#;
-    let node_or_java = r"^\s+at .*[[:alpha:]]:\d+";
-    let ruby = r"\.rb:\d+:in [`']";
-    let go = r"^\t.+\.go:\d+";
-    let php = r"^#\d+ .+\.php\(\d+\)";
-    Regex::new(&[python, node_or_java, ruby, go, php].join("|")).expect("the regex is valid")
-});
 /// The lines to show from each end of a trace. Python prints the error last, and the others first.
 const SHOWN_LINES: usize = 6;
 

@@ -6,20 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
-use regex::Regex;
 use rehearsal_core::redact::redactor;
+use rehearsal_core::stack_trace::FRAME;
 
-/// Matches one frame of a stack trace, as the runtimes print it.
-static FRAME: LazyLock<Regex> = LazyLock::new(|| {
-    let python = r#"^\s+File ".+", line \d+"#;
-    let node_or_java = r"^\s+at .*[[:alpha:]]:\d+";
-    let ruby = r"\.rb:\d+:in [`']";
-    let go = r"^\t.+\.go:\d+";
-    let php = r"^#\d+ .+\.php\(\d+\)";
-    Regex::new(&[python, node_or_java, ruby, go, php].join("|")).expect("the regex is valid")
-});
 /// The lines to show from each end of a trace.
 const SHOWN_LINES: usize = 10;
 
