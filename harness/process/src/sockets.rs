@@ -1,5 +1,8 @@
 //! Reads a process's listening sockets and connections from `/proc`.
 
+#[cfg(target_os = "linux")]
+mod lookup;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -106,6 +109,11 @@ pub fn holder(client: Endpoints, roots: &[Pid]) -> Holder {
 
 /// Finds the client's socket of a connection in the harness's network namespace.
 fn find_open(client: Endpoints) -> Option<Socket> {
+    // Some kernels and sandboxes lack the direct lookup, so only a hit is trusted.
+    #[cfg(target_os = "linux")]
+    if let Some(socket) = lookup::find(client) {
+        return Some(socket);
+    }
     // Read the socket table up to three times, because the kernel can skip a row if the table
     // changes during a read. Ignore closed sockets, which have inode 0 and no owner.
     let rows = (0..3).flat_map(|_| rows(Pid::this()));
