@@ -155,6 +155,11 @@ impl Clock {
         self.members().longest_run(Instant::now()) >= COMPUTING
     }
 
+    /// Returns whether one of the processes is Node.
+    pub fn has_node(&self) -> bool {
+        self.members().has_node()
+    }
+
     /// Stops all skipping for good.
     pub fn block(&self, obstacle: Obstacle) {
         self.obstacle.get_or_init(|| obstacle);

@@ -142,6 +142,10 @@ impl Members {
         ids.find_map(|(local, global)| (*local == id).then_some(*global))
     }
 
+    pub(crate) fn has_node(&self) -> bool {
+        self.processes.keys().any(|id| is_node(*id))
+    }
+
     pub(crate) fn contains(&self, process: i32) -> bool {
         self.processes.contains_key(&process)
     }
@@ -291,6 +295,12 @@ fn follows_clock(thread: i32, inode: u64) -> bool {
         _ => true,
     };
     has_table && Signals::of(thread).is_some_and(|signals| signals.handles_wake)
+}
+
+/// The name of a process would not do, because `process.title` changes it.
+fn is_node(process: i32) -> bool {
+    let program = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
+    program.ends_with("node") || program.ends_with("nodejs")
 }
 
 fn is_go(process: i32) -> bool {

@@ -232,7 +232,7 @@ pub struct Course {
     end: Instant,
     exact: Duration,
     is_idle: bool,
-    awaits_timeout: bool,
+    awaits_ticks: bool,
     /// The cost of the steps so far, or `None` if the wait may take any number of them.
     cost: Option<u32>,
     /// The number of calls before the first step.
@@ -262,7 +262,7 @@ impl Course {
             end: now + length,
             exact,
             is_idle,
-            awaits_timeout: false,
+            awaits_ticks: false,
             cost: None,
             earlier_calls: None,
             exact_steps: 0,
@@ -278,9 +278,9 @@ impl Course {
         self.cost = Some(0);
     }
 
-    /// Says whether a call is held until its caller gives up.
-    pub fn set_awaits_timeout(&mut self, awaits_timeout: bool) {
-        self.awaits_timeout = awaits_timeout;
+    /// Says whether a call is held until a timeout that may count ticks.
+    pub fn set_awaits_ticks(&mut self, awaits_ticks: bool) {
+        self.awaits_ticks = awaits_ticks;
     }
 
     pub fn set_idle(&mut self, is_idle: bool) {
@@ -326,7 +326,7 @@ impl Course {
             return Some(Step::Leap(length));
         }
         let max_step = match self.stride {
-            Stride::Careful if self.awaits_timeout => MAX_TIMEOUT_STEP,
+            Stride::Careful if self.awaits_ticks => MAX_TIMEOUT_STEP,
             Stride::Careful if !self.is_idle => MAX_WORKING_STEP,
             Stride::Careful | Stride::Fast => MAX_STEP,
         };

@@ -65,6 +65,17 @@ pub enum Signature {
 }
 
 impl NormalizedCall {
+    /// Returns whether the call only publishes to channels, which stores nothing. Celery does that
+    /// every two seconds.
+    pub fn is_broadcast(&self) -> bool {
+        let Signature::Commands(commands) = &self.signature else {
+            return false;
+        };
+        commands
+            .iter()
+            .all(|command| command.starts_with("PUBLISH"))
+    }
+
     /// Returns the call without the IDs in its SQL identifiers, such as `insert into events_$`.
     ///
     /// Normalizing keeps those IDs, because one call does not show whether a name like

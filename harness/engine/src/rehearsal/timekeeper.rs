@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use rehearsal_clock::{Clock, Course, Obstacle, Occurrence, Pace, Step, Stride, System, Time};
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{CallId, Incarnation};
-use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::Provide;
 use rehearsal_process::Pid;
 use rehearsal_proxy::dependency::ClockScope;
@@ -418,7 +418,7 @@ impl LongWait<'_> {
                     at: answered.answered,
                     is_write: answered.is_durable
                         && answered.kind != ReplyKind::Empty
-                        && !is_broadcast(&answered.call.normalized),
+                        && !answered.call.normalized.is_broadcast(),
                     moves_messages: answered.sent + answered.received + answered.settled > 0,
                     is_housekeeping: self.course.stride() == Stride::Fast
                         && self
@@ -458,7 +458,7 @@ impl System for LongWait<'_> {
         self.read_calls(true);
         self.keeper.coordinator.deliveries().forget_work();
         self.course
-            .set_awaits_timeout(self.keeper.abandoned().is_some());
+            .set_awaits_ticks(self.keeper.abandoned().is_some() && self.clock.has_node());
         let mut state = self.keeper.state();
         let now = self.clock.now();
         let latest = state.pace.latest_new();
@@ -494,17 +494,6 @@ fn patience(max_stall: Duration, skipped: Duration) -> Duration {
     } else {
         max_stall
     }
-}
-
-/// Returns whether `call` stores nothing, so that it cannot renew a lease. Celery publishes an event
-/// every two seconds.
-fn is_broadcast(call: &NormalizedCall) -> bool {
-    let Signature::Commands(commands) = &call.signature else {
-        return false;
-    };
-    commands
-        .iter()
-        .all(|command| command.starts_with("PUBLISH"))
 }
 
 #[cfg(test)]

@@ -51,11 +51,23 @@ impl CallRecorder {
         &self,
         call: &Call,
         normalized: &rehearsal_checker::history::Shared<NormalizedCall>,
+        is_exploring: bool,
     ) -> BTreeSet<MessageName> {
         let request = call.request.inner();
         request.register_sensitive(redactor());
         let summary = request.describe();
-        let (messages, attribution) = self.correlate(call);
+        // A long wait has thousands of a library's events, and a search for IDs would decode each.
+        // Only a scenario could ask for their messages.
+        let is_event = is_exploring
+            && normalized.is_broadcast()
+            && self.shared.manifest().dependencies[&call.dependency]
+                .preset
+                .is_some();
+        let (messages, attribution) = if is_event {
+            (BTreeSet::new(), Attribution::None)
+        } else {
+            self.correlate(call)
+        };
         let has_id = attribution == Attribution::Id;
         self.shared.state().activity.record_readiness(call);
         let called = Event::Called {
