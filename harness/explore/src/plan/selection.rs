@@ -83,6 +83,8 @@ impl Selection {
                     .any(|call| has_effect(call) && !is_library(flow, call));
                 return !only_reads || has_written || test.against.is_some();
             }
+            // The library handles this like the error before the call, and its record is complete.
+            FaultKind::LostReply if is_library(flow, target) && !target.kind.is_delivery() => false,
             // The caller sees an error either way, and nothing durable has changed.
             FaultKind::LostReply | FaultKind::Unanswered => target.kind != CallKind::Read,
             FaultKind::Redelivered => !only_reads,
@@ -242,5 +244,17 @@ mod tests {
         order(&mut tests, |test| plan.flow_of(test));
         let indexes: Vec<usize> = tests.iter().map(|(index, _)| *index).collect();
         assert_eq!(indexes, [1, 4, 2, 5, 0, 3]);
+    }
+
+    #[test]
+    fn a_library_loses_only_the_reply_that_has_its_job() {
+        assert_eq!(
+            kept(
+                FaultKind::LostReply,
+                "receive, update a, send, ack",
+                &["pay"]
+            ),
+            "receive, update a, send"
+        );
     }
 }
