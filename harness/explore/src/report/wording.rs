@@ -289,10 +289,14 @@ pub(crate) fn cause(
 pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
     // An object store has neither transactions nor locks.
     let is_object = store == Some(StoreKind::Objects);
+    let is_key = store == Some(StoreKind::Keys);
     match shape {
         Shape::TwoWrites if is_object => "let a retry finish the remaining writes",
         Shape::LostUpdate | Shape::CheckThenAct | Shape::StaleOverwrite if is_object => {
             "write with `If-Match` or `If-None-Match`, and start again if that fails"
+        }
+        Shape::LostUpdate | Shape::CheckThenAct | Shape::WriteSkew if is_key => {
+            "read and write in one command or script, or `WATCH` the key and start again if it changes"
         }
         Shape::NotIdempotent if store == Some(StoreKind::Requests) => {
             "send the same idempotency key on every attempt; if the service has none, record each \
@@ -318,7 +322,7 @@ pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
         }
         Shape::LostUpdate => "change the value in one statement, or lock the row with `for update`",
         Shape::CheckThenAct => {
-            "lock the row that is checked, or let the write itself check the condition"
+            "take a lock before the check, or let the write itself check the condition"
         }
         Shape::WriteSkew => "lock a row that both jobs share before either of them reads",
         Shape::EnqueueBeforeCommit => "enqueue the job after the commit, or through an outbox",
