@@ -80,6 +80,9 @@ fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) 
             .output()
             .unwrap();
         let printed = output_text(&output);
+        // Many scripts send the findings to a file, so a failure would not show them.
+        let report = fs::read_to_string(copy.path().join("reports/latest/report.txt"));
+        println!("$ {script}\n{}", report.unwrap_or_default());
         assert_eq!(
             output.status.code(),
             code.parse().ok(),
