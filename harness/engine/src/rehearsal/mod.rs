@@ -348,6 +348,9 @@ impl Rehearsal {
         if plan.is_surveyed() || plan.has_clock() {
             self.coordinator.call_survey().start();
         }
+        if plan.is_surveyed() {
+            self.coordinator.calls().ignore_events();
+        }
         if plan.finds_children() {
             self.coordinator.call_survey().find_children();
         }

@@ -1,6 +1,7 @@
 //! Records each call and reply in the history, before any fault is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use rehearsal_checker::history::{Attribution, Event, Transaction};
@@ -23,6 +24,7 @@ pub(crate) struct CallRecorder {
     shared: Arc<Shared>,
     messages: MessageTracker,
     queue_events: QueueRecorder,
+    ignores_events: AtomicBool,
     observed_services: OnceLock<BTreeMap<DependencyName, ObservedService>>,
 }
 
@@ -32,8 +34,15 @@ impl CallRecorder {
             shared: Arc::clone(shared),
             queue_events: QueueRecorder::new(shared, messages.clone()),
             messages,
+            ignores_events: AtomicBool::new(false),
             observed_services: OnceLock::new(),
         }
+    }
+
+    /// Stops searching a worker library's broadcasts for IDs. A long wait has thousands, and only a
+    /// scenario could ask for their messages.
+    pub(crate) fn ignore_events(&self) {
+        self.ignores_events.store(true, Ordering::Relaxed);
     }
 
     /// Registers the external services that are not stubs. Panics if this method is called twice.
@@ -51,14 +60,11 @@ impl CallRecorder {
         &self,
         call: &Call,
         normalized: &rehearsal_checker::history::Shared<NormalizedCall>,
-        is_exploring: bool,
     ) -> BTreeSet<MessageName> {
         let request = call.request.inner();
         request.register_sensitive(redactor());
         let summary = request.describe();
-        // A long wait has thousands of a library's events, and a search for IDs would decode each.
-        // Only a scenario could ask for their messages.
-        let is_event = is_exploring
+        let is_event = self.ignores_events.load(Ordering::Relaxed)
             && normalized.is_broadcast()
             && self.shared.manifest().dependencies[&call.dependency]
                 .preset

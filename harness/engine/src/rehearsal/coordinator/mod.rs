@@ -606,10 +606,7 @@ impl Interceptor for Coordinator {
         let normalized = rehearsal_checker::history::Shared::from(
             call.normalize(self.0.shared.manifest(), self.0.shared.queues()),
         );
-        let messages =
-            self.0
-                .calls
-                .record_call(&call, &normalized, self.0.call_survey.has_started());
+        let messages = self.0.calls.record_call(&call, &normalized);
         self.0.call_survey.record_call(&call, &normalized);
         self.0.call_recording.record_call(&call, &normalized);
         let coordinator = self.clone();

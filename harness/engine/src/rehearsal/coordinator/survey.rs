@@ -224,10 +224,6 @@ impl Survey {
         }
     }
 
-    pub(super) fn has_started(&self) -> bool {
-        self.entries().is_some()
-    }
-
     /// Returns the calling process if the call should be collected.
     fn surveyed_process(&self, call: &Call) -> Option<Incarnation> {
         if self.entries().is_none() || is_checkpoint(&call.dependency) {
