@@ -3,8 +3,6 @@
 //! The system and the server use different addresses and queue names, so each body is translated
 //! for its recipient. All other values are preserved byte for byte.
 
-mod fast_path;
-
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
@@ -14,7 +12,6 @@ use rustc_hash::FxBuildHasher;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use self::fast_path::SimpleRequest;
 use super::names::QueueNames;
 
 /// The recipient of a body.
@@ -103,20 +100,6 @@ impl Rewriter<'_> {
         action: &str,
         body: &mut Bytes,
     ) -> serde_json::Result<Value> {
-        if !self.is_list_request(action)
-            && let Some(simple) = SimpleRequest::parse(body)
-        {
-            let (value, new) = simple.with_url(|url| self.url(url))?;
-            if let Some(new) = new {
-                *body = new;
-            }
-            return Ok(value);
-        }
-        self.rewrite_any_request(action, body)
-    }
-
-    /// The slow path of `rewrite_request`. It works for any body, but parses the body twice.
-    fn rewrite_any_request(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
         if let Some(new) = self.rewrite(action, body) {
             *body = new;
         }
@@ -126,13 +109,9 @@ impl Rewriter<'_> {
         serde_json::from_slice(body)
     }
 
-    fn is_list_request(&self, action: &str) -> bool {
-        action == "ListQueues" && self.recipient == Recipient::Server
-    }
-
     /// Returns the rewritten body, or `None` if it is unchanged.
     pub(super) fn rewrite(&self, action: &str, body: &Bytes) -> Option<Bytes> {
-        let is_list_request = self.is_list_request(action);
+        let is_list_request = action == "ListQueues" && self.recipient == Recipient::Server;
         let body = std::str::from_utf8(body).ok()?;
         if !is_list_request && !MARKERS.iter().any(|marker| body.contains(marker)) {
             return None;
