@@ -77,10 +77,6 @@ Examples:
   rehearse explain               List all rules and diagnostics
   rehearse explain message-lost  Explain one rule";
 
-pub(super) const REPORT: &str = "\
-Example:
-  rehearse report reports/latest --report junit=junit.xml";
-
 pub(super) const SERVE: &str = "\
 Example:
   rehearse serve database --port 5432";

@@ -7,10 +7,7 @@ use clap::{Arg, Command};
 const COMMAND_GROUPS: [(&str, &[&str]); 4] = [
     ("Commands", &["init", "explore", "run", "demo"]),
     ("Write scenarios", &["scenario", "steps", "check", "mutate"]),
-    (
-        "Read results",
-        &["show", "explain", "analyze", "report", "merge"],
-    ),
+    ("Read results", &["show", "explain", "analyze", "merge"]),
     (
         "Tools",
         &[

@@ -22,7 +22,6 @@ mod number;
 mod options;
 mod output;
 mod record;
-mod report;
 mod run;
 mod scenario;
 mod selection;
@@ -115,9 +114,6 @@ enum Command {
     /// Explain a rule or diagnostic and suggest a fix
     #[command(after_long_help = examples::EXPLAIN)]
     Explain(explain::ExplainArguments),
-    /// Regenerate the reports of an earlier run
-    #[command(after_long_help = examples::REPORT)]
-    Report(report::ReportArguments),
     /// Remove processes, containers and files left by earlier runs
     Clean,
     /// Run the embedded queue server or database on its own until you press Ctrl-C
@@ -358,7 +354,6 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
         Command::Analyze(arguments) => analyze::analyze(&arguments, console),
         Command::Show(arguments) => show::show(&arguments, console),
         Command::Explain(arguments) => explain::explain(&arguments, console),
-        Command::Report(arguments) => report::report(&arguments, console),
         Command::Clean => clean::clean(application, console),
         Command::Serve(arguments) => serve::serve(application, arguments, console),
         Command::Schema => help::schema(console),

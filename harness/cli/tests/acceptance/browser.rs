@@ -14,6 +14,7 @@ use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
 use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
+use rehearsal_gherkin::report::{RecordedResults, RerunCommand, standard_reports};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 use serde_json::{Value, json};
@@ -148,8 +149,9 @@ fn report_is_interactive() {
         return;
     };
     let directory = run_directory();
-    let output = Sandbox::new(&[]).rehearse(&["report", directory.path().to_str().unwrap()]);
-    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
+    let recorded = RecordedResults::read(directory.path()).unwrap();
+    let rerun = RerunCommand::Recorded(recorded.rerun.clone().into());
+    recorded.replay(&mut standard_reports(directory.path(), &rerun, false));
     let page = fs::read_to_string(directory.path().join("report.html")).unwrap();
     for width in [1280, 390] {
         let observed = run_script(browser, &page, SCRIPT, width);

@@ -304,8 +304,6 @@ fn writes_the_reports_of_run() {
         assert_eq!(history.exists(), test["verdict"] == "failed", "{test}");
         assert!(history.with_file_name(TIMELINE_FILE).exists(), "{test}");
     }
-    let markdown = system.rehearse(&["report", "reports/latest", "--report", "markdown=-"]);
-    assert_eq!(output_text(&markdown).trim(), read("summary.md").trim());
 
     let Some(browser) = needs::chromium() else {
         return;

@@ -141,34 +141,3 @@ fn official_library_parses_cucumber_messages() {
     );
     assert_eq!(stdout.trim(), "no success failed passed");
 }
-
-#[test]
-fn regenerates_reports_from_run_directory() {
-    let sandbox = sandbox();
-    sandbox.run(&["DIR/features"]);
-    let latest = sandbox.path("reports/latest");
-    let names = ["report.html", "junit.xml", "summary.md", "rerun.txt"];
-    let read = |name: &str| fs::read_to_string(latest.join(name)).unwrap();
-    let before: Vec<String> = names.iter().map(|name| read(name)).collect();
-    for name in names {
-        fs::remove_file(latest.join(name)).unwrap();
-    }
-    let output = sandbox.rehearse(&["report", "DIR/reports/latest"]);
-    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
-    assert_eq!(output.out, "DIR/reports/latest/report.html\n");
-    for (name, before) in names.iter().zip(before) {
-        // Reports contain the run directory's path as written on the command line. The two commands
-        // used different paths, so replace both with a placeholder.
-        let directory = fs::read_link(&latest).unwrap();
-        let expected = before.replace(directory.to_str().unwrap(), "RUN");
-        let regenerated = read(name)
-            .replace(directory.to_str().unwrap(), "RUN")
-            .replace("reports/latest", "reports/RUN");
-        assert_eq!(regenerated, expected, "{name}");
-    }
-    let output = sandbox.rehearse(&["report", "DIR/reports/latest", "--report", "junit=-"]);
-    assert!(output.out.starts_with("<?xml"), "{}", output.out);
-    let output = sandbox.rehearse(&["report", "DIR/features"]);
-    assert_eq!(output.exit, Exit::Invalid);
-    assert_mentions(&output.err, &["reports/latest", "summary.json"]);
-}

@@ -339,7 +339,6 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
         assert!(rehearse(&["show", "--all", history]).status.success());
     }
     assert!(rehearse(&["show", "reports/latest"]).status.success());
-    assert!(rehearse(&["report", "reports/latest"]).status.success());
 }
 
 #[test]

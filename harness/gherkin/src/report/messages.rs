@@ -102,7 +102,7 @@ impl Messages {
 
 /// Reconstructs a feature's source from the run's results, where secrets are already masked.
 ///
-/// Copying the feature file could leak secrets. `rehearse report` runs later, when it no longer
+/// Copying the feature file could leak secrets. `rehearse merge` runs later, when it no longer
 /// knows which values to mask.
 fn source(path: &str, indices: &[usize], result: &RunResult) -> Value {
     let mut lines = BTreeMap::new();
