@@ -36,7 +36,7 @@ pub fn create(
     if path.exists() && !overwrite {
         return Err(CreateError::Invalid(InitError::new(
             format!("{} already exists", path.display()),
-            "use `--force` to overwrite it, or `rehearse record --write` to add missing entries",
+            "use `--force` to overwrite it, or `rehearse init` without options to add missing entries",
         )));
     }
     let root = path

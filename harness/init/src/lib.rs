@@ -1,4 +1,4 @@
-//! Writes the manifest of a system, for `rehearse init` and `rehearse record`.
+//! Writes the manifest of a system, for `rehearse init`.
 //!
 //! [`create`] drafts a manifest from a Compose file or from command-line options, without running
 //! anything. The [`record`] module then runs the system without faults, and adds the dependencies,

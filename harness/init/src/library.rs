@@ -107,7 +107,7 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
         .collect();
     let mut assigned = Vec::new();
     for (index, preset, mut queues) in workers {
-        // Without a broker, `rehearse record` finds both it and the library in the traffic.
+        // Without a broker, `rehearse init` finds both it and the library in the traffic.
         let Some(broker) = find_broker(draft, preset, &draft.processes[index]) else {
             continue;
         };

@@ -26,7 +26,7 @@ pub(super) fn health_check(command: &str) -> Option<(u16, String)> {
 
 /// Makes the process at `index` listen, because it receives the submit requests.
 pub(super) fn make_entry_point(draft: &mut Draft, index: usize) {
-    // `rehearse record` replaces this with the port that the process asks for.
+    // `rehearse init` replaces this with the port that the process asks for.
     draft.processes[index]
         .listens
         .get_or_insert(Listens::Assigned);

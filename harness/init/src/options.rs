@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rehearsal_core::driver::{CONTAINERS, DRIVERS};
 
 /// The description of a system on the command line.
-#[derive(Clone, Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct Options {
     /// Generate the manifest from this Docker Compose file (can be repeated)
     ///
@@ -65,4 +65,15 @@ pub struct Options {
     /// Name of the system [default: the name of the directory or Compose project]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
+}
+
+impl Options {
+    /// Returns whether any option differs from its default on the command line.
+    pub fn describe_system(&self) -> bool {
+        let defaults = Self {
+            driver: CONTAINERS.to_owned(),
+            ..Self::default()
+        };
+        *self != defaults
+    }
 }

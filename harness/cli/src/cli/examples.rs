@@ -28,12 +28,9 @@ Examples:
 pub(super) const INIT: &str = "\
 Examples:
   rehearse init --from compose.yaml
-  rehearse init --process 'worker=python3 worker.py' --queue sqs:orders --database postgres";
-
-pub(super) const RECORD: &str = "\
-Examples:
-  rehearse record          Show each process's calls and the suggested entries
-  rehearse record --write  Add the suggested entries to the manifest";
+  rehearse init --process 'worker=python3 worker.py' --queue sqs:orders --database postgres
+  rehearse init            Add missing entries to the existing manifest
+  rehearse init --dry-run  Only show those entries, and the calls of each process";
 
 pub(super) const MUTATE: &str = "\
 Examples:

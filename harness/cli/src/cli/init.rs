@@ -1,4 +1,6 @@
-//! `rehearse init`: creates a manifest from a Compose file or from command-line options.
+//! `rehearse init`: creates a manifest, or completes an existing one.
+
+mod record;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -7,14 +9,14 @@ use clap::Args;
 use rehearsal_init::{CreateError, InitError, NewManifest, Options, create};
 use rehearsal_run::Exit;
 
-use super::record::{RecordArguments, record};
-use super::{Application, CommandError, Console, MANIFEST};
+use self::record::record;
+use super::{Application, CommandError, Console, MANIFEST, VerboseArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct InitArguments {
     #[command(flatten)]
     options: Options,
-    /// Path of the manifest to create
+    /// Path of the manifest
     #[arg(long, value_name = "FILE", default_value = MANIFEST)]
     manifest: PathBuf,
     /// Overwrite an existing manifest
@@ -22,9 +24,14 @@ pub(super) struct InitArguments {
     force: bool,
     /// Write the manifest without running the system
     ///
-    /// You can complete the manifest later with `rehearse record --write`.
+    /// You can complete the manifest later with `rehearse init`.
     #[arg(long)]
     no_record: bool,
+    /// Show the entries that an existing manifest lacks, without adding them
+    #[arg(long, conflicts_with_all = ["force", "no_record", "Options"])]
+    dry_run: bool,
+    #[command(flatten)]
+    verbose: VerboseArgument,
 }
 
 pub(super) fn init(
@@ -33,6 +40,10 @@ pub(super) fn init(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let path = &arguments.manifest;
+    let wants_draft = arguments.options.describe_system() || arguments.force || arguments.no_record;
+    if arguments.dry_run || path.exists() && !wants_draft {
+        return record(application, arguments, true, console);
+    }
     let env = std::env::vars().collect();
     let NewManifest {
         notes,
@@ -52,11 +63,7 @@ pub(super) fn init(
     let mut result = Ok(Exit::Passed);
     let is_recorded = can_start && !arguments.no_record;
     if is_recorded {
-        result = record(
-            application,
-            &RecordArguments::for_new_manifest(path, !gaps.is_empty()),
-            console,
-        );
+        result = record(application, arguments, gaps.is_empty(), console);
     }
     let mut output = String::new();
     if !gaps.is_empty() {
@@ -69,7 +76,7 @@ pub(super) fn init(
         output += "the recording has failed; after you have fixed the cause, ";
     }
     if !is_recorded || !output.is_empty() {
-        console.print(&(output + "run `rehearse record --write` to complete the manifest\n"));
+        console.print(&(output + "run `rehearse init` to complete the manifest\n"));
     }
     result
 }

@@ -11,7 +11,6 @@ const COMMAND_GROUPS: [(&str, &[&str]); 4] = [
     (
         "Tools",
         &[
-            "record",
             "clean",
             "serve",
             "lsp",

@@ -21,7 +21,6 @@ mod mutate;
 mod number;
 mod options;
 mod output;
-mod record;
 mod run;
 mod scenario;
 mod selection;
@@ -81,12 +80,12 @@ enum Command {
     /// The demo needs only `python3`. Like `explore`, it exits with code 1 when it finds the bug.
     #[command(after_long_help = examples::DEMO)]
     Demo(demo::DemoArguments),
-    /// Create a manifest from a Compose file or from command-line options
+    /// Create a manifest, or add what an existing one lacks
+    ///
+    /// The command drafts a manifest from a Compose file or from options. It then runs the system without
+    /// faults, and adds what it sees. Without those options, it does only that for an existing manifest.
     #[command(after_long_help = examples::INIT)]
     Init(init::InitArguments),
-    /// Run the system without faults and suggest missing manifest entries
-    #[command(after_long_help = examples::RECORD)]
-    Record(record::RecordArguments),
     /// Run mutation tests to find bugs that your scenarios miss
     #[command(after_long_help = examples::MUTATE)]
     Mutate(mutate::MutateArguments),
@@ -345,7 +344,6 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
         Command::Scenario(arguments) => scenario::scenario(application, &arguments, console),
         Command::Demo(arguments) => demo::demo(application, &arguments, console),
         Command::Init(arguments) => init::init(application, &arguments, console),
-        Command::Record(arguments) => record::record(application, &arguments, console),
         Command::Mutate(arguments) => mutate::mutate(application, &arguments, console),
         Command::Merge(arguments) => merge::merge(&arguments, console),
         Command::Steps(arguments) => steps::steps(application, &arguments, console),

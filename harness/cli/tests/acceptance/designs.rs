@@ -182,7 +182,7 @@ fn record_proposes_the_preset_that_the_traffic_matches() {
     let Some(design) = Design::new("sidekiq-keys") else {
         return;
     };
-    let recorded = design.rehearse("record --write");
+    let recorded = design.rehearse("init");
     let printed = output_text(&recorded);
     assert_eq!(recorded.status.code(), Some(0), "{printed}");
     let path = design.directory.join("rehearsal.yaml");

@@ -523,7 +523,7 @@ fn record_accepts_smtp_stub() {
     let Some(system) = System::new("mails-twice", "fixed") else {
         return;
     };
-    system.expect(0, &["record", "--write"]);
+    system.expect(0, &["init"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests `rehearse record` and `rehearse init`, which add missing keys to a manifest without
+//! Tests `rehearse init`, which adds missing keys to a manifest without
 //! changing its existing text.
 
 use std::fs;
@@ -16,7 +16,7 @@ const SYSTEMS: PythonFixture = PythonFixture {
 };
 
 /// A minimal handwritten manifest. It has comments, mixes block and flow style, and omits
-/// everything that `record` can infer.
+/// everything that `init` can infer.
 const MINIMAL_MANIFEST: &str = r#"# a handwritten manifest
 version: 1
 name: parcels
@@ -86,10 +86,10 @@ fn record_only_adds_missing_keys() {
         return;
     };
     fs::write(system.manifest(), MINIMAL_MANIFEST).unwrap();
-    let printed = system.expect_exit(0, &["record"]);
+    let printed = system.expect_exit(0, &["init", "--dry-run"]);
     assert_mentions(&printed, &["--write"]);
     assert_eq!(system.text(), MINIMAL_MANIFEST);
-    system.expect_exit(0, &["record", "--write"]);
+    system.expect_exit(0, &["init"]);
     let written = system.text();
     assert!(
         contains_lines_in_order(&written, MINIMAL_MANIFEST),
@@ -105,7 +105,7 @@ fn record_only_adds_missing_keys() {
     }
     let checked = system.expect_exit(0, &["check"]);
     assert!(!checked.contains("warning"), "{checked}");
-    system.expect_exit(0, &["record", "--write"]);
+    system.expect_exit(0, &["init"]);
     assert_eq!(system.text(), written);
     let explored = system.expect_exit(0, &["explore", "--fault", "kill"]);
     assert!(has_full_coverage(&explored), "{explored}");

@@ -248,7 +248,7 @@ fn what_was_observed_is_kept_if_the_system_cannot_run() {
     );
     assert_mentions(
         &outcome.printed,
-        &["mongo:27017", "MongoDB", "code 7", "record --write"],
+        &["mongo:27017", "MongoDB", "code 7", "rehearse init"],
     );
 }
 

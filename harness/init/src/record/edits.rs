@@ -1,4 +1,4 @@
-//! Writes the proposals of `rehearse record` into the manifest's text.
+//! Writes the proposals of `rehearse init` into the manifest's text.
 
 use rehearsal_core::ids::MessageName;
 use rehearsal_manifest::{Editor, Entry, Manifest, NewValue, Submit};

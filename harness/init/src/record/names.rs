@@ -1,4 +1,4 @@
-//! Generates the stage names and statement patterns that `rehearse record` writes into a manifest.
+//! Generates the stage names and statement patterns that `rehearse init` writes into a manifest.
 //! A *statement pattern* is a fragment of SQL that identifies a statement, such as `insert into
 //! parcels`.
 

@@ -18,7 +18,7 @@ pub struct Network {
     /// Whether connections are redirected and refused at all.
     pub redirects: bool,
     /// Whether a connection to any other address is accepted, to learn its protocol. No key sets
-    /// this, only `rehearse record`.
+    /// this, only `rehearse init`.
     pub is_observing: bool,
 }
 

@@ -73,7 +73,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Fails if the protocol has no such code.
     fn error_reply(&self, code: &str) -> Result<Reply, String>;
 
-    /// Returns the strings in which `rehearse record` looks for IDs.
+    /// Returns the strings in which `rehearse init` looks for IDs.
     fn searchable_texts(&self) -> Vec<Bytes>;
 
     /// Returns the invocation ID, if the client sends one. An SDK uses the same ID for every retry

@@ -1,4 +1,4 @@
-//! Stores complete calls and their replies for `rehearse record`.
+//! Stores complete calls and their replies for `rehearse init`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};

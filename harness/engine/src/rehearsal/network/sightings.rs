@@ -253,7 +253,7 @@ fn advise_declaration(address: &str, protocol: &str) -> String {
         _ => "embedded",
     };
     format!(
-        "run `rehearse record --write`, or add a dependency or a `network` line to the manifest:\n  \
+        "run `rehearse init`, or add a dependency or a `network` line to the manifest:\n  \
          NAME: {{ protocol: {protocol}, provide: {provide}, address: \"{address}\" }}\n  \
          network: {{ refuse: [\"{address}\"] }}   # to run without it\n  \
          network: {{ allow: [\"{address}\"] }}    # to reach the real server"

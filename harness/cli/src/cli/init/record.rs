@@ -1,4 +1,4 @@
-//! `rehearse record`: runs a system without faults and suggests missing manifest entries.
+//! Runs a system without faults, and adds the entries that its manifest lacks.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -13,63 +13,32 @@ use rehearsal_init::record::{
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 
-use super::options::SystemArguments;
-use super::{
+use super::InitArguments;
+use crate::cli::options::SystemArguments;
+use crate::cli::{
     Application, CommandError, Console, ManifestArgument, VerboseArgument, with_environment,
 };
 
-#[derive(Clone, Debug, Args)]
-pub(super) struct RecordArguments {
-    #[command(flatten)]
-    system: SystemArguments,
-    /// Add the suggested entries to the manifest
-    #[arg(long)]
-    write: bool,
-    /// Seed for the random number generator
-    #[arg(long, value_name = "N",
-        value_parser = super::number::parse_unsigned, default_value_t = 1)]
-    seed: u64,
-    #[command(flatten)]
-    verbose: VerboseArgument,
-    /// Whether `messages.submit` is only a stand-in, so that nothing can be submitted.
-    #[arg(skip)]
-    lacks_submit: bool,
-}
-
-impl RecordArguments {
-    /// Returns arguments equivalent to `record --write --manifest MANIFEST`. `init` uses them after
-    /// it has created the manifest.
-    pub(super) fn for_new_manifest(manifest: &Path, lacks_submit: bool) -> Self {
-        Self {
-            system: SystemArguments {
-                manifest: ManifestArgument {
-                    manifest: Some(manifest.to_owned()),
-                },
-                ..SystemArguments::default()
-            },
-            write: true,
-            seed: 1,
-            lacks_submit,
-            verbose: VerboseArgument::default(),
-        }
-    }
-}
-
+/// `can_submit` is false if `messages.submit` is only a stand-in.
 pub(super) fn record(
     application: &Application,
-    arguments: &RecordArguments,
+    arguments: &InitArguments,
+    can_submit: bool,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let path = arguments.system.manifest.path();
-    let text = fs::read_to_string(&path).map_err(|error| {
-        CommandError::invalid(miette::miette!(
-            help = "create a manifest with `rehearse init`, or pass its path with `--manifest`",
-            "cannot read {}: {error}",
-            path.display()
-        ))
+    let path = &arguments.manifest;
+    let text = fs::read_to_string(path).map_err(|error| {
+        CommandError::invalid(miette::miette!("cannot read {}: {error}", path.display()))
     })?;
-    let info = arguments.system.new_run("", arguments.seed);
-    let mut recording = Recording::new(&path, &text);
+    let system = SystemArguments {
+        manifest: ManifestArgument {
+            manifest: Some(path.clone()),
+        },
+        ..SystemArguments::default()
+    };
+    // A run without faults makes no random choice, so any seed will do.
+    let info = system.new_run("", 1);
+    let mut recording = Recording::new(path, &text);
     let completed = recording.complete(&info, |round, manifest, run| {
         let name = &manifest.name;
         let new = describe_additions(round.additions);
@@ -77,7 +46,7 @@ pub(super) fn record(
         run_round(
             application,
             manifest,
-            (&Arc::new(run), !arguments.lacks_submit),
+            (&Arc::new(run), can_submit),
             round,
             console,
         )
@@ -121,7 +90,7 @@ pub(super) fn record(
         let _ = writeln!(output, "? not added, because no run passed with it: {line}");
     }
     if !recording.added().is_empty() {
-        output += &save(arguments, &path, &recording)?;
+        output += &save(arguments, path, &recording)?;
     }
     console.print(&output);
     match completed {
@@ -146,14 +115,16 @@ fn describe_additions(lines: &[String]) -> String {
     format!(", with {}", keys.join(", "))
 }
 
-/// Saves the manifest if `--write` was given, and returns a line to print.
+/// Saves the manifest unless `--dry-run` was given, and returns a line to print.
 fn save(
-    arguments: &RecordArguments,
+    arguments: &InitArguments,
     path: &Path,
     recording: &Recording,
 ) -> Result<String, CommandError> {
-    if !arguments.write {
-        return Ok("run again with `--write` to add these entries to the manifest\n".to_owned());
+    if arguments.dry_run {
+        return Ok(
+            "run again without `--dry-run` to add these entries to the manifest\n".to_owned(),
+        );
     }
     recording.save().map_err(|error| match error {
         SaveError::Changed(_) => CommandError::invalid(miette::miette!("{error}")),
