@@ -188,7 +188,6 @@ fn make_plan(behavior: &Behavior, tester: &Tester) -> Result<TestPlan, ExploreEr
             scope,
             tester.first_traces(flow.kind.as_ref()),
             |dependency| baseline.has_keys_in(dependency),
-            |dependency| context.environment.has_stable_address(dependency),
         )
     });
     let mut coverage = coverages

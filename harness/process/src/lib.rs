@@ -65,7 +65,7 @@ pub use nix::unistd::{Gid, Pid, Uid};
 pub use open_files::raise_file_limit;
 pub use output::Logs;
 pub use package::Package;
-pub use port::{STABLE_PORTS, free_port};
+pub use port::free_port;
 pub use registry::{Leftover, Registry, RegistryError};
 pub use run::{RunError, RunGuard, RunOptions};
 pub use sweep::kill_server;

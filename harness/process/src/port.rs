@@ -15,9 +15,6 @@ use std::ops::Range;
 use std::os::unix::net::UnixDatagram;
 use std::sync::{Mutex, PoisonError};
 
-/// Ports that [`free_port`] never returns, for addresses that stay the same between runs.
-pub const STABLE_PORTS: Range<u16> = 11_300..MIN_PORT;
-
 const MIN_PORT: u16 = 12_000;
 /// The default start of the kernel's ephemeral port range.
 const DEFAULT_EPHEMERAL_START: u16 = 32_768;

@@ -69,44 +69,6 @@ pub(crate) fn is_own(client: Endpoints) -> bool {
     })
 }
 
-/// The holder of the client's end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holder {
-    /// This process, or one of its descendants.
-    Process(Pid),
-    Other,
-    /// The client has closed its socket, so the kernel no longer knows who held it.
-    Closed,
-}
-
-/// Finds out which of `roots` made a connection. Each root must be a host process that the harness
-/// started. This function blocks.
-pub fn holder(client: Endpoints, roots: &[Pid]) -> Holder {
-    let Some(socket) = find_open(client) else {
-        return Holder::Closed;
-    };
-    let holds = |pid: &Pid| socket_inodes(*pid).contains(&socket.inode);
-    let by_descendant = || {
-        let markers: Vec<_> = roots
-            .iter()
-            .map(|root| (*root, Marker::of(*root)))
-            .collect();
-        procfs::pids().into_iter().find_map(|pid| {
-            let group = getpgid(Some(pid));
-            let marker = Marker::of(pid);
-            let (root, _) = markers
-                .iter()
-                .find(|(root, own)| group == Ok(*root) || own.is_some() && *own == marker)?;
-            holds(&pid).then_some(*root)
-        })
-    };
-    match roots.iter().copied().find(holds).or_else(by_descendant) {
-        Some(root) => Holder::Process(root),
-        None if find_open(client).is_some() => Holder::Other,
-        None => Holder::Closed,
-    }
-}
-
 /// Finds the client's socket of a connection in the harness's network namespace.
 fn find_open(client: Endpoints) -> Option<Socket> {
     // Some kernels and sandboxes lack the direct lookup, so only a hit is trusted.

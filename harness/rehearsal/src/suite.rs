@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use nix::unistd::Uid;
 use rehearsal_core::text::short_list;
-use rehearsal_engine::rehearsal::{
-    AddressError, Environment, EnvironmentError, EnvironmentOptions,
-};
+use rehearsal_engine::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{Notes, Project, RunInfo, Shared, StepError, StepLibrary};
 use rehearsal_manifest::Manifest;
@@ -141,9 +139,7 @@ impl Suite {
     ) -> Result<Environment, StepError> {
         let opened = self.open(run, self.driver(run)?, false, on_progress).await;
         opened.map_err(|error| match &error {
-            EnvironmentError::Protocols(_)
-            | EnvironmentError::Queries(_)
-            | EnvironmentError::Address(AddressError::Containers { .. }) => {
+            EnvironmentError::Protocols(_) | EnvironmentError::Queries(_) => {
                 StepError::invalid(error.to_string())
             }
             _ => StepError::harness_error(error),

@@ -109,14 +109,6 @@ fn prepare_can_call_a_stub() {
 }
 
 #[test]
-fn containers_reject_stable_address() {
-    if let Some(system) = System::new(&[]) {
-        let printed = system.assert_exits(&[RUN, &["--driver", "containers"]].concat(), 2);
-        assert_mentions(&printed, &["`hook`", "`address`"]);
-    }
-}
-
-#[test]
 fn hard_coded_login_reaches_database_of_each_rehearsal() {
     let (port, own_server) = taken_port();
     let local = format!("localhost:{port}");
@@ -135,7 +127,7 @@ fn undeclared_address_is_refused_first() {
     let (port, own_server) = taken_port();
     let local = format!("localhost:{port}");
     let in_prepare = with_database_at("db", &local);
-    let in_worker = System::new(&[("${hook.url}", &format!("http://{local}"))]);
+    let in_worker = System::new(&[("http://hook.example", &format!("http://{local}"))]);
     for system in [in_prepare, in_worker] {
         let Some(system) = system else { return };
         assert_mentions(
@@ -171,7 +163,7 @@ fn explore_finds_bug_at_fixed_port() {
 fn https_proxy_reaches_stub() {
     let variables = "https_proxy: \"${hook.url}\", VARIANT";
     if let Some(system) = System::new(&[
-        ("${hook.url}", "https://hooks.example"),
+        ("http://hook.example", "https://hooks.example"),
         ("VARIANT", variables),
     ]) {
         system.assert_passes();
@@ -179,11 +171,8 @@ fn https_proxy_reaches_stub() {
 }
 
 #[test]
-fn hard_coded_url_reaches_stub() {
-    for url in ["http://hooks.example", "https://hooks.example:8443"] {
-        let address = "  hook:\n    address: hooks.example\n";
-        if let Some(system) = System::new(&[("${hook.url}", url), ("  hook:\n", address)]) {
-            system.assert_passes();
-        }
+fn hard_coded_https_url_reaches_stub() {
+    if let Some(system) = System::new(&[("http://hook.example", "https://hook.example:8443")]) {
+        system.assert_passes();
     }
 }

@@ -596,7 +596,12 @@ Queue(sys.argv[1]).send({"id": sys.argv[2], "url": sys.argv[3]})
         fs::write(system.project().join("submit.py"), submit).unwrap();
         system.edit("worker.py", r#"os.environ["PARTNER"]"#, r#"order["url"]"#);
         let queue = r#"queue: queue/orders, body: { id: "${message.key}" }"#;
-        let command = r#"command: [python3, submit.py, "${queue.orders.url}", "${message.key}", "${partner.url}"]"#;
+        let command = r#"command: [python3, submit.py, "${queue.orders.url}", "${message.key}", "http://partner.example"]"#;
+        system.edit(
+            "rehearsal.yaml",
+            "  partner:\n",
+            "  partner:\n    address: partner.example\n",
+        );
         system.edit("rehearsal.yaml", queue, command);
         let printed = system.expect(code, &["explore", "--fault", "kill"]);
         assert!(has_full_coverage(&printed), "{printed}");

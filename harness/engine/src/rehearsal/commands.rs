@@ -150,7 +150,6 @@ impl Commands {
         self.coordinator
             .processes()
             .record_started(incarnation, child.pid().as_raw());
-        wiring.set_process(child.pid());
         let outcome = match tokio::time::timeout(timeout, child.exited()).await {
             Ok(outcome) => outcome,
             Err(_) => child.kill().await,

@@ -20,7 +20,6 @@ use rehearsal_proxy::dependency::{
 };
 use serde_json::{Map, Value};
 
-use super::addresses::StableAddresses;
 use super::external_requests::ExternalRequests;
 use super::network::{Member, NetworkError, Redirects};
 use super::scratch::Scratch;
@@ -92,7 +91,6 @@ pub(super) struct Dependencies {
     pub(super) settings: BTreeMap<String, String>,
     pub(super) manifest: Arc<Manifest>,
     pub(super) encryption: Arc<Encryption>,
-    pub(super) addresses: Arc<StableAddresses>,
     pub(super) redirects: Redirects,
     pub(super) requests: ExternalRequests,
     /// `None` if the manifest does not use `${scratch}`.

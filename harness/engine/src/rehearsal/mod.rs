@@ -9,7 +9,6 @@
 //! The `processes` module supervises the system under test. The child modules have no import
 //! cycles, and none of them imports `Rehearsal`.
 
-mod addresses;
 mod backlog;
 mod bypass;
 mod client;
@@ -78,7 +77,6 @@ use self::resources::Resources;
 use self::snapshot::Snapshotter;
 use crate::fault::Fault;
 
-pub use addresses::AddressError;
 pub use client::{Client, ClientResponse, Submission, SubmissionRequest};
 pub use commands::OperatorOutput;
 pub use consumption::ConsumptionMode;

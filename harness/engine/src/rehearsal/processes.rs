@@ -754,7 +754,6 @@ impl Processes {
         coordinator
             .processes()
             .record_started(&incarnation, child.pid().as_raw());
-        wiring.set_process(child.pid());
         let (ended, watch_ended) = watch::channel(false);
         let current = ProcessHandle {
             incarnation,

@@ -16,7 +16,7 @@ use rehearsal_manifest::{Command, Manifest, Process};
 use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
-use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext, SharedRoute};
+use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext};
 use rehearsal_proxy::tls::Tls;
 
 use crate::servers::aws_variables;
@@ -31,11 +31,8 @@ use super::process_error::ProcessError;
 pub(super) struct Wiring {
     pub(super) gate: Arc<Gate>,
     proxies: Vec<Proxy>,
-    /// The routes from the stable addresses to `proxies`.
-    routes: Vec<SharedRoute>,
     addresses: BTreeMap<DependencyName, SocketAddr>,
-    /// The ports of the stable addresses and the checkpoint server.
-    ports: Vec<u16>,
+    checkpoint_port: u16,
     /// The port of this machine on which the process listens.
     listen_port: Option<u16>,
     /// The port that the process asks for in place of `listen_port`.
@@ -111,9 +108,7 @@ impl Wiring {
         let interceptor: Arc<dyn Interceptor> = Arc::new(coordinator.clone());
         let manifest = coordinator.manifest();
         let mut proxies = Vec::new();
-        let mut routes = Vec::new();
         let mut addresses = BTreeMap::new();
-        let mut ports = Vec::new();
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;
@@ -131,23 +126,15 @@ impl Wiring {
             };
             let lease = &dependencies.provided[name].lease;
             let opened = lease
-                .open_proxy(
-                    crate::protocols::runtime(dependency.protocol),
-                    context.clone(),
-                )
+                .open_proxy(crate::protocols::runtime(dependency.protocol), context)
                 .await;
             let proxy = opened.map_err(|source| ProcessError::Proxy {
                 incarnation: incarnation.clone(),
                 dependency: name.clone(),
                 source,
             })?;
-            let mut address = proxy.address();
+            let address = proxy.address();
             addresses.insert(name.clone(), address);
-            if let Some(listener) = dependencies.addresses.get(name) {
-                routes.push(listener.add_route(&proxy, context));
-                address = listener.address();
-                ports.push(address.port());
-            }
             values.extend(dependencies.values(name, address));
             coordinator
                 .outages()
@@ -162,14 +149,12 @@ impl Wiring {
             dependency: DependencyName::new(checkpoint::DEPENDENCY),
             source,
         })?;
-        ports.push(checkpoint.address().port());
         values.insert("checkpoint.url".to_owned(), checkpoint.url());
         Ok(Self {
             gate,
             proxies,
-            routes,
             addresses,
-            ports,
+            checkpoint_port: checkpoint.address().port(),
             listen_port: None,
             fixed_port: None,
             checkpoint,
@@ -191,20 +176,12 @@ impl Wiring {
             .extend(overrides.variables_of(incarnation).map(owned));
     }
 
-    /// Sets the process that was started with this wiring. Until then, its connections to stable
-    /// addresses wait.
-    pub(super) fn set_process(&self, pid: Pid) {
-        for route in &self.routes {
-            route.set_process(pid);
-        }
-    }
-
     /// Describes the process that starts with this wiring.
     pub(super) fn member(&self, placement: &dyn Placement) -> Member<'_> {
         Member {
             is_isolated: !placement.is_host(),
             proxies: &self.addresses,
-            ports: &self.ports,
+            ports: std::slice::from_ref(&self.checkpoint_port),
             listen_port: self.listen_port,
             fixed_port: self.fixed_port,
             values: &self.values,

@@ -127,7 +127,7 @@ Self::NotAwaited => f.write_str("a delayed job, which recurs or is due only afte
             Self::SubmitUrl(name) => write!(
                 f,
                 "faults at the requests to `{name}` that used the submit command's URL; if a \
-                 process sends them, use `--driver processes`"
+                 process sends them, give `{name}` an `address`, and put that in the job"
             ),
             Self::Irregular(calls) => {
                 let calls = short_list(quoted(calls));

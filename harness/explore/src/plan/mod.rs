@@ -281,8 +281,7 @@ pub(crate) fn priority(test: &TestCase, flow: &Flow) -> u8 {
 /// Returns the coverage as far as the calls of the first message show it: the processes that did
 /// no visible work, and the calls that have no crash point.
 ///
-/// `has_keys_in` returns whether keys of a dependency are compared. `has_stable_address` returns
-/// whether a dependency has the same URL for every process.
+/// `has_keys_in` returns whether keys of a dependency are compared.
 pub(crate) fn trace_coverage(
     Scope {
         manifest,
@@ -291,7 +290,6 @@ pub(crate) fn trace_coverage(
     }: Scope<'_>,
     traces: &Traces,
     has_keys_in: impl Fn(&DependencyName) -> bool,
-    has_stable_address: impl Fn(&DependencyName) -> bool,
 ) -> Coverage {
     let trace = &traces.first_message;
     let mut coverage = Coverage::default();
@@ -330,7 +328,7 @@ pub(crate) fn trace_coverage(
         });
         coverage.idle_writes = writes.map(|(_, call)| (**call).clone()).collect();
     }
-    // In containers, a URL in a job leads the worker to the proxy of the submit command.
+    // Without containment, a URL in a job leads the worker to the proxy of the submit command.
     let is_service = |name: &&DependencyName| {
         let dependency = manifest.dependencies.get(*name);
         dependency.is_some_and(|dependency| dependency.protocol.is_service())
@@ -339,7 +337,7 @@ pub(crate) fn trace_coverage(
     let services: BTreeSet<&DependencyName> = points
         .filter(|point| !manifest.processes.contains_key(&point.process))
         .map(|point| &point.call.dependency)
-        .filter(|name| is_service(name) && !has_stable_address(name))
+        .filter(|name| is_service(name) && manifest.dependencies[*name].addresses.is_empty())
         .collect();
     coverage
         .gaps
@@ -903,7 +901,7 @@ mod tests {
             request,
             routine,
         };
-        let coverage = trace_coverage(scope, &traces, |_| false, |_| true);
+        let coverage = trace_coverage(scope, &traces, |_| false);
         let load = Load {
             messages: 1,
             ..Load::default()

@@ -258,16 +258,3 @@ impl Client {
         }
     }
 }
-
-/// Answers a client's first request with status 503 and `reason`, and closes the connection.
-pub async fn reject(client: TcpStream, reason: String) {
-    let mut client = Client::new(client.into(), CancellationToken::new());
-    client.next_request(0).await;
-    let response = ResponseMessage::error(503, &reason);
-    client
-        .send(&response, &RequestMessage::default(), false)
-        .await;
-    client
-        .close(ClientClose::Disconnect(CloseMode::Close))
-        .await;
-}

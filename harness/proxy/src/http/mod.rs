@@ -49,7 +49,6 @@ mod upstream;
 use std::io;
 
 pub use self::call::{HttpReply, HttpRequest};
-pub use self::client::reject;
 pub use self::headers::HeaderList;
 pub use self::selector::{job_in_reply, lookup, lookup_header};
 use crate::intercept::{Proxy, ProxyContext};

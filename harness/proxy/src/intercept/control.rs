@@ -20,8 +20,6 @@ struct Shared {
     /// Cancelled when the listener stops permanently.
     stopped: CancellationToken,
     connections: Mutex<BTreeMap<ConnectionId, ConnectionTokens>>,
-    /// Connections that another listener accepted. That listener may run on another runtime.
-    handed_over: mpsc::UnboundedSender<std::net::TcpStream>,
 }
 
 /// The tokens that end one connection.
@@ -38,32 +36,16 @@ pub(super) struct ConnectionGuard {
 
 impl Default for ListenerControl {
     fn default() -> Self {
-        Self::new().0
-    }
-}
-
-impl ListenerControl {
-    /// Also returns the receiver of the connections that are passed to [`Self::hand_over`].
-    pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<std::net::TcpStream>) {
-        let (handed_over, receiver) = mpsc::unbounded_channel();
-        let shared = Shared {
+        Self(Arc::new(Shared {
             should_refuse: watch::Sender::new(false),
             is_refusing: watch::Sender::new(false),
             stopped: CancellationToken::new(),
             connections: Mutex::default(),
-            handed_over,
-        };
-        (Self(Arc::new(shared)), receiver)
+        }))
     }
+}
 
-    /// Makes the proxy serve a connection that another listener accepted. The connection is reset
-    /// if the proxy refuses connections, and closed if the proxy has stopped.
-    pub(crate) fn hand_over(&self, client: TcpStream) {
-        if let Ok(client) = client.into_std() {
-            let _ = self.0.handed_over.send(client);
-        }
-    }
-
+impl ListenerControl {
     /// Makes the operating system refuse new connections, and waits until that takes effect.
     /// Existing connections stay open.
     pub async fn refuse(&self) {

@@ -222,7 +222,7 @@ pub struct Proxy {
     control: ListenerControl,
 }
 
-pub(super) const BACKLOG: u32 = 4096;
+const BACKLOG: u32 = 4096;
 
 impl Proxy {
     /// Listens on a free port and passes each connection to `handle`. `handle` must not finish
@@ -240,7 +240,7 @@ impl Proxy {
         // Raise Tokio's limit of 128 connections that can wait for `accept`. With that limit, some
         // clients in a larger burst would have to wait a second and retry.
         socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
-        let (control, handed_over) = ListenerControl::new();
+        let control = ListenerControl::default();
         let proxy = Self {
             address: listener.local_addr()?,
             accepting: CancellationToken::new(),
@@ -251,7 +251,6 @@ impl Proxy {
         let accept_loop = AcceptLoop {
             context,
             address: proxy.address,
-            handed_over,
             handle: Arc::new(handle),
             control: proxy.control.clone(),
             closing: proxy.closing.clone(),
@@ -307,7 +306,6 @@ impl Drop for Proxy {
 struct AcceptLoop<H> {
     context: ProxyContext,
     address: SocketAddr,
-    handed_over: UnboundedReceiver<std::net::TcpStream>,
     handle: Arc<H>,
     control: ListenerControl,
     closing: CancellationToken,
@@ -319,7 +317,7 @@ where
     H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
     F: Future<Output = String> + Send + 'static,
 {
-    async fn run(mut self, mut listener: TcpListener) {
+    async fn run(self, mut listener: TcpListener) {
         loop {
             tokio::select! {
                 biased;
@@ -331,18 +329,13 @@ where
                 accepted = admission::accept(&listener) => if let Ok((client, _)) = accepted {
                     self.spawn_connection(client);
                 },
-                Some(client) = self.handed_over.recv() => {
-                    if let Ok(client) = TcpStream::from_std(client) {
-                        self.spawn_connection(client);
-                    }
-                }
             }
         }
     }
 
     /// Refuses connections until asked to accept again. The port stays bound, so that no other
     /// process can take it.
-    async fn refuse(&mut self, listener: TcpListener) -> Option<TcpListener> {
+    async fn refuse(&self, listener: TcpListener) -> Option<TcpListener> {
         drain(listener.into_std().ok()?, |client| {
             self.spawn_connection(client);
         })
@@ -354,16 +347,7 @@ where
             tokio::task::yield_now().await;
         };
         self.control.confirm_refusing(true);
-        loop {
-            tokio::select! {
-                biased;
-                () = self.control.wait_for_request(false) => break,
-                // The other listener has completed the handshake, so it is too late to refuse.
-                Some(client) = self.handed_over.recv() => {
-                    let _ = socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO));
-                }
-            }
-        }
+        self.control.wait_for_request(false).await;
         let listener = bound.listen(BACKLOG).ok()?;
         self.control.confirm_refusing(false);
         Some(listener)
@@ -493,23 +477,6 @@ mod tests {
             }
             proxy.control().accept().await;
         }
-        proxy.close().await;
-    }
-
-    #[tokio::test]
-    async fn handed_over_connection_is_reset_while_refusing() {
-        let proxy = proxy().await;
-        let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let first_byte = async || {
-            let mut client = TcpStream::connect(other.local_addr()?).await?;
-            proxy.control().hand_over(other.accept().await?.0);
-            client.read_u8().await
-        };
-        proxy.control().refuse().await;
-        let reset = first_byte().await.unwrap_err();
-        assert_eq!(reset.kind(), io::ErrorKind::ConnectionReset);
-        proxy.control().accept().await;
-        assert_eq!(first_byte().await.unwrap(), b'a');
         proxy.close().await;
     }
 

@@ -22,7 +22,6 @@ mod interceptor;
 mod listener;
 mod passthrough;
 mod recorder;
-mod shared_listener;
 pub mod socket;
 
 pub use crate::call::{Call, Reply, Request};
@@ -33,4 +32,3 @@ pub use listener::{ConnectionContext, Proxy, ProxyContext};
 pub use passthrough::Passthrough;
 pub use recorder::{Recorded, Recorder};
 pub use rehearsal_core::call::{Extent, Side};
-pub use shared_listener::{SharedListener, SharedRoute};

@@ -7,9 +7,10 @@ dependencies:
   hook:
     protocol: http
     provide: stub
+    address: hook.example
     routes: [{ on: POST /events, job: { body: $.order }, idempotency: { header: Idempotency-Key } }]
 prepare:
-  - command: [python3, app.py, migrate, "${hook.url}/events"]
+  - command: [python3, app.py, migrate, "http://hook.example/events"]
     environment: { DATABASE_URL: "${database.url}" }
 processes:
   worker:

@@ -46,7 +46,7 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    /// `format` describes the server, and `values` has the placeholders of the stable addresses.
+    /// `format` describes the server.
     ///
     /// # Errors
     /// Returns the reason why the commands cannot be cached.
@@ -54,7 +54,6 @@ impl Cache {
         manifest: &Manifest,
         registry: &Registry,
         format: &str,
-        values: &BTreeMap<String, String>,
     ) -> Result<Self, String> {
         let inputs = Inputs::new(manifest)?;
         let variables = registry.environment();
@@ -65,7 +64,7 @@ impl Cache {
             let inherited = variables.iter();
             let inherited = inherited.filter(|(name, _)| is_allowed(name) && *name != "TERM");
             let commands = manifest.build.iter().chain(&manifest.prepare);
-            let commands = commands.map(|command| describe(command, values));
+            let commands = commands.map(describe);
             let key = (
                 (env!("CARGO_PKG_VERSION"), format, &inputs.root),
                 inherited.collect::<Vec<_>>(),
@@ -194,10 +193,9 @@ fn age(entry: &Path) -> Duration {
     written.map_or(Duration::MAX, |time| time.elapsed().unwrap_or_default())
 }
 
-/// Renders a command. `values` has only the placeholders that are the same in every run.
-fn describe(command: &Command, values: &BTreeMap<String, String>) -> String {
-    let rendered =
-        command.render(&|name: &str| Some(format!("${{{name}={:?}}}", values.get(name))));
+/// Renders a command with the names of its placeholders, whose values differ in every run.
+fn describe(command: &Command) -> String {
+    let rendered = command.render(&|name: &str| Some(format!("${{{name}}}")));
     format!("{rendered:?} {:?}", command.image)
 }
 

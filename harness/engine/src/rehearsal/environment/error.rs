@@ -7,7 +7,6 @@ use rehearsal_process::container::EngineError;
 use rehearsal_process::{DriverError, ExitOutcome, RunError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
-use crate::rehearsal::addresses::AddressError;
 use crate::rehearsal::network::NetworkError;
 
 /// A failure to set up the environment of a run.
@@ -75,8 +74,6 @@ pub enum EnvironmentError {
     },
     #[error(transparent)]
     Network(#[from] NetworkError),
-    #[error(transparent)]
-    Address(#[from] AddressError),
     #[error(transparent)]
     Driver(DriverError),
     #[error(transparent)]

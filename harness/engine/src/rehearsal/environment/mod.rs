@@ -22,7 +22,6 @@ pub use self::cache::clean_cache;
 use self::command::{Invocation, display_command, toolchain_variables};
 pub use self::error::EnvironmentError;
 use self::prepare::Preparation;
-use super::addresses::StableAddresses;
 use super::dependencies::Dependencies;
 use super::external_requests::ExternalRequests;
 use super::network::{Containment, Network, Redirects};
@@ -83,7 +82,6 @@ pub struct Environment {
     manifest: Arc<Manifest>,
     guard: Mutex<Option<RunGuard>>,
     servers: Servers,
-    addresses: Arc<StableAddresses>,
     driver: Arc<dyn Driver>,
     network: Arc<Network>,
     versions: BTreeMap<String, String>,
@@ -135,7 +133,6 @@ impl Environment {
         let kind = options
             .driver
             .unwrap_or_else(|| DriverKind::from_manifest(manifest.driver));
-        let addresses = Arc::new(StableAddresses::bind(&manifest, kind).await?);
         let mut provisions = manifest
             .dependencies
             .values()
@@ -186,7 +183,6 @@ impl Environment {
             manifest,
             guard: Mutex::new(Some(guard)),
             servers,
-            addresses,
             driver,
             network: Arc::new(network),
             versions,
@@ -210,12 +206,11 @@ impl Environment {
         if self.manifest.prepare.is_empty() {
             return Ok(());
         }
-        let values = self.preparation().stable_values();
         let cache = if no_cache {
             Err("--no-cache".to_owned())
         } else {
             let format = self.servers.data_format();
-            format.and_then(|format| Cache::open(&self.manifest, self.registry(), &format, &values))
+            format.and_then(|format| Cache::open(&self.manifest, self.registry(), &format))
         };
         let restored = match &cache {
             Ok(cache) => self.restore(cache).await,
@@ -299,16 +294,10 @@ impl Environment {
         Preparation {
             manifest: &self.manifest,
             servers: &self.servers,
-            addresses: &self.addresses,
             network: &self.network,
             driver: &*self.driver,
             rehearsals: &self.rehearsals,
         }
-    }
-
-    /// Returns whether all processes reach the dependency `name` at the same address.
-    pub fn has_stable_address(&self, name: &DependencyName) -> bool {
-        self.addresses.get(name).is_some() || !self.manifest.dependencies[name].addresses.is_empty()
     }
 
     /// Returns the registry of everything that the run has started.
@@ -333,7 +322,6 @@ impl Environment {
     /// Stops the servers and removes everything that the run created. Returns the cleanup errors,
     /// including any leftover processes.
     pub async fn close(&self) -> Vec<String> {
-        self.addresses.close().await;
         self.driver.close().await;
         let mut errors = self.servers.close().await;
         let guard = self
@@ -385,7 +373,6 @@ impl Environment {
             settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
-            addresses: Arc::clone(&self.addresses),
             redirects: Redirects::new(&self.network, plan.has_stacks())?,
             requests,
             scratch,

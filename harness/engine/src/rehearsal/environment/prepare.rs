@@ -21,7 +21,6 @@ use rehearsal_proxy::smtp::stub_routes;
 use super::EnvironmentError;
 use super::command::Invocation;
 use crate::protocols::runtime;
-use crate::rehearsal::addresses::StableAddresses;
 use crate::rehearsal::network::{Member, Network, Redirects};
 use crate::rehearsal::plan::Plan;
 use crate::servers::{
@@ -34,7 +33,6 @@ const SECTION: &str = "prepare";
 pub(super) struct Preparation<'a> {
     pub(super) manifest: &'a Manifest,
     pub(super) servers: &'a Servers,
-    pub(super) addresses: &'a StableAddresses,
     pub(super) network: &'a Arc<Network>,
     pub(super) driver: &'a dyn Driver,
     /// The number of the latest rehearsal.
@@ -65,18 +63,6 @@ impl ContentSource for NoContent {
 }
 
 impl Preparation<'_> {
-    /// Returns the placeholders of the services that have a stable address.
-    pub(super) fn stable_values(&self) -> BTreeMap<String, String> {
-        let mut values = BTreeMap::new();
-        for (name, listener) in self.addresses.iter() {
-            let scheme = self.manifest.protocol_of(name).syntax().schemes[0];
-            let at = listener.address();
-            let own = placeholders(name, at, AddressOnly { scheme }.placeholders(at));
-            values.extend(self.servers.encryption.adjust_placeholders(name, own));
-        }
-        values
-    }
-
     /// Runs the commands. `replacement` overrides the shared template of its dependency. Returns
     /// whether they have left data outside the templates.
     pub(super) async fn run(
@@ -181,7 +167,6 @@ impl Preparation<'_> {
                 .extend(encryption.adjust_placeholders(name, values));
             provided.proxies.push((proxy, context));
         }
-        provided.values.extend(self.stable_values());
         provided
             .values
             .insert("root".to_owned(), self.manifest.root_for_commands());
@@ -251,27 +236,14 @@ impl Preparation<'_> {
         let member = Member {
             is_isolated,
             proxies: &proxies
-                .clone()
                 .map(|(proxy, context)| (context.dependency.clone(), proxy.address()))
                 .collect(),
-            ports: &self
-                .addresses
-                .iter()
-                .map(|(_, listener)| listener.address().port())
-                .collect::<Vec<_>>(),
+            ports: &[],
             listen_port: None,
             fixed_port: None,
             values: &provided.values,
         };
         redirects.attach(&member, &mut spec, &mut settings)?;
-        let routes = proxies.filter_map(|(proxy, context)| {
-            Some(
-                self.addresses
-                    .get(&context.dependency)?
-                    .add_route(proxy, context.clone()),
-            )
-        });
-        let routes: Vec<_> = routes.collect();
         if is_isolated {
             return match self.driver.placement().await {
                 Ok(placement) => {
@@ -283,11 +255,6 @@ impl Preparation<'_> {
             };
         }
         let started = Child::start(spec, &context.registry).await;
-        if let Ok(child) = &started {
-            for route in &routes {
-                route.set_process(child.pid());
-            }
-        }
         invocation.wait(started).await
     }
 }

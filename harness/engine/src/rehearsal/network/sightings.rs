@@ -260,6 +260,18 @@ fn advise_declaration(address: &str, protocol: &str) -> String {
     )
 }
 
+/// The placeholder of a service leads to a proxy that ends with its command, so a URL that the command
+/// has stored leads nowhere.
+fn advise_on_stored_url(manifest: &Manifest) -> Option<String> {
+    let service = manifest.dependencies.keys().find(|name| {
+        let mut commands = manifest.prepare.iter().chain(manifest.messages.commands());
+        commands.any(|command| manifest.passes_service_to(command, name))
+    })?;
+    Some(format!(
+        "\nif a command has stored `${{{service}.url}}`, give `{service}` an `address` and store that instead"
+    ))
+}
+
 /// Describes each refused address once, with the lines that would declare it.
 pub(super) fn describe_refusals(
     manifest: &Manifest,
@@ -302,8 +314,11 @@ pub(super) fn describe_refusals(
             Some((owner, port)) => format!("add `listens: {port}` to the process `{owner}`"),
             None => advise_declaration(address, protocol.as_deref().unwrap_or("PROTOCOL")),
         };
+        let stored = port
+            .and_then(|_| advise_on_stored_url(manifest))
+            .unwrap_or_default();
         Some(format!(
-            "refused a connection from `{role}` to {address}, which the manifest does not declare; {fix}"
+            "refused a connection from `{role}` to {address}, which the manifest does not declare; {fix}{stored}"
         ))
     };
     sightings.iter().filter_map(describe).collect()
@@ -396,5 +411,17 @@ mod tests {
         };
         let refusals = describe_refusals(&manifest, &[sighting].into());
         assert!(refusals[0].ends_with("connect to a:80 or b:80"));
+    }
+
+    #[test]
+    fn suspects_a_stored_url_only_if_a_command_gets_one() {
+        let advice = |argument: &str| {
+            let text = "{ version: 1, name: s, dependencies: { mail: { protocol: smtp, provide: stub } },
+            processes: { a: { command: sh } }, messages: { submit: { command: [sh, 'ARGUMENT'] } } }";
+            let text = text.replace("ARGUMENT", argument);
+            advise_on_stored_url(&Manifest::parse(Path::new("rehearsal.yaml"), &text).unwrap())
+        };
+        assert!(advice("${mail.url}").is_some());
+        assert!(advice("other").is_none());
     }
 }
