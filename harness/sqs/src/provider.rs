@@ -2,7 +2,7 @@
 //! queues on it.
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,12 +13,13 @@ use nix::unistd::Pid;
 use rehearsal_clock::Time;
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::sqs::Queue;
-use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, readiness};
+use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, free_port, readiness};
 use rehearsal_proxy::dependency::server::running_pid;
 use rehearsal_proxy::dependency::{
     BuiltinImage, ClockScope, ContainerSpec, Lease, LeaseRequest, ManagedServer, ProvideError,
     Provider, Server, ServerContext,
 };
+use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
 
 use super::lease::LeasedQueues;
 
@@ -45,32 +46,17 @@ impl Provider for SqsProvider {
         &'a self,
         context: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
-        let log_directory = context
-            .rehearsal
-            .map(|_| context.resources.logs.join(context.label()));
-        let launcher = Launcher {
-            program: context.resources.program.clone(),
-            // The journal contains message bodies with unmasked secrets, so keep it out of the
-            // report directory.
-            journal: log_directory.is_some().then(|| {
-                context
-                    .resources
-                    .registry
-                    .directory()
-                    .join(format!("journal-{}", context.label()))
-            }),
-            directory: log_directory.unwrap_or_else(|| context.resources.logs.clone()),
-            registry: context.resources.registry.clone(),
-            time: context.time.clone(),
-        };
         Box::pin(async {
-            let (child, address) = launcher.launch(0).await?;
-            let child = Mutex::new(child);
-            Ok(Arc::new(QueueProcess {
-                launcher,
-                address,
-                child,
-            }) as _)
+            let port = free_port().map_err(|error| context.error(error))?;
+            let spec = server_spec(context, port);
+            std::fs::create_dir_all(&spec.directory).map_err(|error| context.error(error))?;
+            let readiness = |child: &Child| readiness::output(child, "http://127.0.0.1:");
+            let process =
+                ServerProcess::start(spec, &context.resources.registry, START_TIMEOUT, readiness)
+                    .await
+                    .map_err(ProvideError::QueueServer)?;
+            let address = (Ipv4Addr::LOCALHOST, port).into();
+            Ok(Arc::new(QueueProcess { address, process }) as _)
         })
     }
 
@@ -102,80 +88,40 @@ impl Provider for SqsProvider {
     }
 }
 
+fn server_spec(context: &ServerContext<'_>, port: u16) -> ProcessSpec {
+    let resources = context.resources;
+    let mut arguments =
+        Vec::from(["serve", "queue", "--port", &port.to_string()].map(OsString::from));
+    let mut directory = resources.logs.clone();
+    // Only the server of one rehearsal can be killed, so only that needs a journal.
+    if context.rehearsal.is_some() {
+        directory.push(context.label());
+        // The journal has message bodies with unmasked secrets, so it stays out of the reports.
+        let journal = resources
+            .registry
+            .directory()
+            .join(format!("journal-{}", context.label()));
+        arguments.extend(["--data".into(), journal.into()]);
+    }
+    let variables = Variables::from([(QUEUE_SERVER_VARIABLE.into(), "1".into())]);
+    ProcessSpec {
+        name: "queue server".to_owned(),
+        program: resources.program.clone(),
+        arguments,
+        environment: context.time.attach(variables),
+        logs: Logs::combined(directory.join("queue.log")),
+        directory,
+        account: None,
+        memory: None,
+        namespace: false,
+        routes: None,
+    }
+}
+
 /// The embedded server, in a process of its own.
 struct QueueProcess {
-    launcher: Launcher,
     address: SocketAddr,
-    child: Mutex<Child>,
-}
-
-struct Launcher {
-    program: PathBuf,
-    /// The directory for the log.
-    directory: PathBuf,
-    /// The directory for the journal, which lets the server recover its state after it is killed.
-    journal: Option<PathBuf>,
-    registry: Registry,
-    time: Time,
-}
-
-impl Launcher {
-    /// Starts a server on `port`, or on a free port if `port` is 0.
-    async fn launch(&self, port: u16) -> Result<(Child, SocketAddr), ProvideError> {
-        let mut arguments: Vec<OsString> = ["serve", "queue", "--port"].map(OsString::from).into();
-        arguments.push(port.to_string().into());
-        if let Some(journal) = &self.journal {
-            arguments.extend(["--data".into(), journal.into()]);
-        }
-        let spec = ProcessSpec {
-            name: "queue server".to_owned(),
-            program: self.program.clone(),
-            arguments,
-            environment: self.time.attach(Variables::from([(
-                QUEUE_SERVER_VARIABLE.into(),
-                "1".into(),
-            )])),
-            directory: self.directory.clone(),
-            logs: Logs::combined(self.directory.join("queue.log")),
-            account: None,
-            memory: None,
-            namespace: false,
-            routes: None,
-        };
-        std::fs::create_dir_all(&self.directory).ok();
-        let child = Child::start(spec, &self.registry).await;
-        let child = child.map_err(ProvideError::QueueServer)?;
-        let output = readiness::output(&child, "http://127.0.0.1:");
-        let ready = readiness::wait_until_ready(
-            &child,
-            START_TIMEOUT,
-            readiness::max_timeout(START_TIMEOUT),
-            output,
-        )
-        .await;
-        ready.map_err(|error| ProvideError::QueueNotReady(Box::new(error)))?;
-        let lines = child.logs().last_lines(10);
-        let address = lines.iter().find_map(|line| {
-            let (_, rest) = line.split_once("http://")?;
-            let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.' && c != ':');
-            rest[..end.unwrap_or(rest.len())].parse().ok()
-        });
-        let address = address.ok_or_else(|| ProvideError::Address {
-            dependency: "queue".into(),
-            url: lines.join(" "),
-            reason: "the embedded server did not print its address".to_owned(),
-        });
-        Ok((child, address?))
-    }
-}
-
-impl QueueProcess {
-    fn child(&self) -> Child {
-        self.child
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    }
+    process: ServerProcess,
 }
 
 impl Server for QueueProcess {
@@ -194,25 +140,14 @@ impl ManagedServer for QueueProcess {
     }
 
     fn processes(&self) -> Vec<Pid> {
-        running_pid(&self.child()).into_iter().collect()
+        Vec::from_iter(self.process.pid())
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(async {
-            Ok(format!(
-                "{} {}",
-                self.display_name(),
-                self.child().kill().await
-            ))
-        })
+        Box::pin(async { Ok(self.process.kill(self.display_name()).await) })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async {
-            let launched = self.launcher.launch(self.address.port()).await;
-            let (child, _) = launched.map_err(|error| error.to_string())?;
-            *self.child.lock().unwrap_or_else(PoisonError::into_inner) = child;
-            Ok(())
-        })
+        Box::pin(self.process.restart())
     }
 }

@@ -19,6 +19,7 @@ use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, free_port
 use rehearsal_proxy::dependency::server::{
     ConnectionLog, Login, ManagedServer, Server, running_pid,
 };
+use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
 
 use crate::proxy::{AmqpCredentials, BrokerError};
 
@@ -39,12 +40,11 @@ const HELPER_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct RabbitServer {
     setup: Setup,
-    mapper: Child,
-    node: Mutex<Child>,
+    mapper: ServerProcess,
+    node: ServerProcess,
 }
 
 struct Setup {
-    program: PathBuf,
     /// The directory for the configuration, the Erlang cookie and the data.
     home: PathBuf,
     log: PathBuf,
@@ -74,7 +74,6 @@ impl RabbitServer {
         let epmd = find_program(path, "epmd")?;
         let port = free_port()?;
         let setup = Setup {
-            program,
             home: registry.create_directory(registry.directory(), &format!("rabbitmq-{port}"))?,
             log,
             registry: registry.clone(),
@@ -86,31 +85,25 @@ impl RabbitServer {
         };
         setup.configure()?;
         let mapper = setup.launch("epmd", &epmd, setup.mapper_port).await?;
-        match setup.launch_node().await {
+        match setup.launch("RabbitMQ", &program, port).await {
             Ok(node) => {
                 if !shared {
                     // The port opens before the first start is complete.
-                    let started = node.logs().line_containing(STARTED_MESSAGE);
+                    let child = node.child();
+                    let started = child.logs().line_containing(STARTED_MESSAGE);
                     let _ = tokio::time::timeout(START_TIMEOUT, started).await;
                 }
                 Ok(Self {
                     setup,
                     mapper,
-                    node: Mutex::new(node),
+                    node,
                 })
             }
             Err(error) => {
-                mapper.kill().await;
+                mapper.child().kill().await;
                 Err(error)
             }
         }
-    }
-
-    fn node(&self) -> Child {
-        self.node
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
     }
 
     /// Returns the address of the management API, if it is enabled.
@@ -138,7 +131,7 @@ impl Server for RabbitServer {
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
             let killed = self.kill().await;
-            self.mapper.kill().await;
+            self.mapper.child().kill().await;
             let _ = fs::remove_dir_all(&self.setup.home);
             killed.map(drop)
         })
@@ -151,7 +144,7 @@ impl ManagedServer for RabbitServer {
     }
 
     fn processes(&self) -> Vec<Pid> {
-        running_pid(&self.node()).map_or_else(Vec::new, procfs::tree)
+        self.node.pid().map_or_else(Vec::new, procfs::tree)
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
@@ -162,7 +155,7 @@ impl ManagedServer for RabbitServer {
             let processes: Vec<_> = pids
                 .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
                 .collect();
-            let outcome = self.node().kill().await;
+            let outcome = self.node.kill(self.display_name()).await;
             let all_exited = async {
                 while processes
                     .iter()
@@ -173,17 +166,12 @@ impl ManagedServer for RabbitServer {
             };
             // The cleanup at the end of the run kills and reports any process that remains.
             let _ = tokio::time::timeout(HELPER_EXIT_TIMEOUT, all_exited).await;
-            Ok(format!("{} {outcome}", self.display_name()))
+            Ok(outcome)
         })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async {
-            let restarted = self.setup.launch_node().await;
-            let restarted = restarted.map_err(|error| error.to_string())?;
-            *self.node.lock().unwrap_or_else(PoisonError::into_inner) = restarted;
-            Ok(())
-        })
+        Box::pin(self.node.restart())
     }
 }
 
@@ -269,12 +257,12 @@ impl Setup {
         variables.map(|(name, value)| (name.into(), value)).into()
     }
 
-    /// Starts the server and waits until its AMQP port is open.
-    async fn launch_node(&self) -> Result<Child, BrokerError> {
-        self.launch("RabbitMQ", &self.program, self.port).await
-    }
-
-    async fn launch(&self, name: &str, program: &Path, port: u16) -> Result<Child, BrokerError> {
+    async fn launch(
+        &self,
+        name: &str,
+        program: &Path,
+        port: u16,
+    ) -> Result<ServerProcess, BrokerError> {
         let spec = ProcessSpec {
             name: name.to_owned(),
             program: program.to_owned(),
@@ -287,20 +275,8 @@ impl Setup {
             namespace: false,
             routes: None,
         };
-        let child = Child::start(spec, &self.registry).await?;
-        let listening = readiness::listening(loopback(port));
-        if let Err(error) = readiness::wait_until_ready(
-            &child,
-            START_TIMEOUT,
-            readiness::max_timeout(START_TIMEOUT),
-            listening,
-        )
-        .await
-        {
-            child.kill().await;
-            return Err(Box::new(error).into());
-        }
-        Ok(child)
+        let readiness = move |_: &Child| readiness::listening(loopback(port));
+        Ok(ServerProcess::start(spec, &self.registry, START_TIMEOUT, readiness).await?)
     }
 }
 

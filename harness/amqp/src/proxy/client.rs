@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use futures::FutureExt;
 use rehearsal_process::readiness::NotReady;
 use rehearsal_process::{RegistryError, StartError};
+use rehearsal_proxy::dependency::LaunchError;
 use rehearsal_proxy::intercept::socket::BufferedSocket;
 use tokio::net::TcpStream;
 
@@ -58,9 +59,7 @@ pub enum BrokerError {
     #[error(transparent)]
     Directory(#[from] RegistryError),
     #[error(transparent)]
-    Start(#[from] StartError),
-    #[error(transparent)]
-    NotReady(#[from] Box<NotReady>),
+    Launch(#[from] LaunchError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(

@@ -15,6 +15,7 @@ use rehearsal_process::{
     Child, Logs, Package, ProcessSpec, Registry, Signal, Variables, default_base, free_port,
 };
 use rehearsal_proxy::dependency::server::running_pid;
+use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
 use rehearsal_proxy::dependency::{Login, ManagedServer, Server, ServerContext};
 
 use crate::client::{Client, POLL_INTERVAL};
@@ -45,13 +46,12 @@ const SETTINGS: &str = "--innodb-doublewrite=0 --innodb-use-native-aio=0 --innod
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) struct MySqlServer {
-    /// The same for each start.
-    spec: ProcessSpec,
+    directory: PathBuf,
     version: String,
     port: u16,
     password: String,
     registry: Registry,
-    child: Mutex<Child>,
+    process: ServerProcess,
 }
 
 /// Returns the version of a server program, and whether it is MariaDB.
@@ -133,31 +133,26 @@ impl MySqlServer {
         spec.arguments
             .extend(listening.split(' ').map(OsString::from));
         spec.environment = context.time.attach(spec.environment);
-        let child = Mutex::new(launch(&spec, registry, port, &password).await?);
+        let login = Login::new(USER, &password);
+        let readiness = move |_: &Child| accepts_login(port, login.clone());
+        let process = ServerProcess::start(spec, registry, START_TIMEOUT, readiness).await?;
         Ok(Self {
-            spec,
+            directory,
             version,
             port,
             password,
             registry: registry.clone(),
-            child,
+            process,
         })
-    }
-
-    fn child(&self) -> Child {
-        self.child
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
     }
 
     /// Copies the data to a directory that is removed after the run. The server shuts down for that,
     /// so that no copy needs crash recovery.
     pub(super) async fn save_data(&self) -> Result<PathBuf, Error> {
-        self.child().signal(Signal::SIGTERM)?;
-        tokio::time::timeout(START_TIMEOUT, self.child().exited()).await?;
+        self.process.child().signal(Signal::SIGTERM)?;
+        tokio::time::timeout(START_TIMEOUT, self.process.child().exited()).await?;
         let saved = create_directory(&self.registry)?.join("data");
-        copy(self.spec.directory.join("data"), saved.clone()).await?;
+        copy(self.directory.join("data"), saved.clone()).await?;
         self.restart().await?;
         Ok(saved)
     }
@@ -234,15 +229,9 @@ async fn initialize(
     Err(format!("cannot create the server's data directory: the program {outcome}; its output ends with:\n{output}").into())
 }
 
-async fn launch(
-    spec: &ProcessSpec,
-    registry: &Registry,
-    port: u16,
-    password: &str,
-) -> Result<Child, Error> {
-    let child = Child::start(spec.clone(), registry).await?;
-    let login = Login::new(USER, password).into();
-    let condition = Condition::new(
+fn accepts_login(port: u16, login: Login) -> Condition {
+    let login = login.into();
+    Condition::new(
         format!("a login at 127.0.0.1:{port}"),
         move |seen| async move {
             while let Err(error) = Client::connect((Ipv4Addr::LOCALHOST, port).into(), &login).await
@@ -251,14 +240,7 @@ async fn launch(
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         },
-    );
-    if let Err(error) =
-        wait_until_ready(&child, START_TIMEOUT, max_timeout(START_TIMEOUT), condition).await
-    {
-        child.kill().await;
-        return Err(error.into());
-    }
-    Ok(child)
+    )
 }
 
 async fn copy(from: PathBuf, to: PathBuf) -> io::Result<()> {
@@ -288,9 +270,9 @@ impl Server for MySqlServer {
 
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
-            self.child().kill().await;
+            self.process.child().kill().await;
             // The run's final cleanup removes and reports any leftovers.
-            let _ = fs::remove_dir_all(&self.spec.directory);
+            let _ = fs::remove_dir_all(&self.directory);
             Ok(())
         })
     }
@@ -306,26 +288,14 @@ impl ManagedServer for MySqlServer {
     }
 
     fn processes(&self) -> Vec<Pid> {
-        running_pid(&self.child()).into_iter().collect()
+        Vec::from_iter(self.process.pid())
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(async {
-            Ok(format!(
-                "{} {}",
-                self.display_name(),
-                self.child().kill().await
-            ))
-        })
+        Box::pin(async { Ok(self.process.kill(self.display_name()).await) })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async {
-            self.child().kill().await;
-            let child = launch(&self.spec, &self.registry, self.port, &self.password).await;
-            *self.child.lock().unwrap_or_else(PoisonError::into_inner) =
-                child.map_err(|error| error.to_string())?;
-            Ok(())
-        })
+        Box::pin(self.process.restart())
     }
 }

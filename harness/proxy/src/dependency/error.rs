@@ -7,6 +7,7 @@ use rehearsal_process::StartError;
 use rehearsal_process::container::EngineError;
 use rehearsal_process::readiness::NotReady;
 
+use super::process::LaunchError;
 use crate::tls::Remote;
 
 /// An error while starting a server, or while creating a rehearsal's database or queues on it.
@@ -34,10 +35,7 @@ pub enum ProvideError {
     #[error(transparent)]
     Database(Box<dyn std::error::Error + Send + Sync>),
     #[error("cannot start the embedded queue server: {0}")]
-    QueueServer(#[source] StartError),
-    /// The embedded queue server did not become ready.
-    #[error(transparent)]
-    QueueNotReady(Box<NotReady>),
+    QueueServer(#[source] LaunchError),
     /// A URL is invalid or does not resolve.
     #[error("cannot reach `{dependency}` at {url}: {reason}")]
     Address {

@@ -14,6 +14,7 @@ pub mod container;
 mod error;
 pub mod external;
 mod lease;
+mod process;
 mod provider;
 mod runtime;
 pub mod server;
@@ -26,6 +27,7 @@ pub use self::lease::{
     ClientPorts, Expiry, Lease, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues,
     RedriveStep, SqlDatabase, StoredWork, UndeclaredQueue,
 };
+pub use self::process::{LaunchError, ServerProcess};
 pub use self::provider::{
     AddressOnly, ClockScope, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, Relays,
     RunResources, ServerContext,

@@ -19,6 +19,7 @@ use rehearsal_process::{
 use rehearsal_proxy::dependency::server::{
     ConnectionLog, Login, ManagedServer, Server, running_pid,
 };
+use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
 
 /// The server programs, in order of preference.
 const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
@@ -55,27 +56,20 @@ pub(super) enum ServerError {
     #[error("cannot write the server configuration: {0}")]
     Config(#[source] std::io::Error),
     #[error(transparent)]
-    Start(#[from] StartError),
-    #[error(transparent)]
-    NotReady(#[from] Box<NotReady>),
+    Launch(#[from] LaunchError),
 }
 
 pub(super) struct RedisServer {
-    program: PathBuf,
-    /// The directory for the log.
-    directory: PathBuf,
     /// The directory for the configuration file and the data files. It is separate from the log
     /// directory, so that these files do not end up in a report.
     data: PathBuf,
     password: String,
-    registry: Registry,
-    time: Time,
     port: u16,
-    child: Mutex<Child>,
+    process: ServerProcess,
 }
 
 impl RedisServer {
-    /// Starts a server with its own data directory.
+    /// Starts a server with its own data directory. The log goes to `directory`.
     pub(super) async fn start(
         path: Option<&OsStr>,
         directory: PathBuf,
@@ -89,24 +83,26 @@ impl RedisServer {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
         std::fs::write(data.join(CONFIG), config(&password)).map_err(ServerError::Config)?;
-        let child = launch(&program, &directory, &data, &registry, &time, port).await?;
-        Ok(Self {
+        let spec = ProcessSpec {
+            name: "Redis".to_owned(),
             program,
-            directory,
+            arguments: arguments(port),
+            environment: time.attach(Variables::default()),
+            directory: data.clone(),
+            logs: Logs::combined(directory.join("redis.log")),
+            account: None,
+            memory: None,
+            namespace: false,
+            routes: None,
+        };
+        let readiness = |child: &Child| readiness::output(child, READY_MESSAGE);
+        let process = ServerProcess::start(spec, &registry, START_TIMEOUT, readiness).await?;
+        Ok(Self {
             data,
             password,
-            registry,
-            time,
             port,
-            child: Mutex::new(child),
+            process,
         })
-    }
-
-    fn child(&self) -> Child {
-        self.child
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
     }
 }
 
@@ -123,12 +119,12 @@ impl Server for RedisServer {
     }
 
     fn connection_log(&self) -> ConnectionLog {
-        ConnectionLog::File(self.child().logs().stdout.clone())
+        ConnectionLog::File(self.process.child().logs().stdout.clone())
     }
 
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
-            self.child().kill().await;
+            self.process.child().kill().await;
             let _ = std::fs::remove_dir_all(&self.data);
             Ok(())
         })
@@ -141,34 +137,15 @@ impl ManagedServer for RedisServer {
     }
 
     fn processes(&self) -> Vec<Pid> {
-        running_pid(&self.child()).into_iter().collect()
+        Vec::from_iter(self.process.pid())
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(async {
-            Ok(format!(
-                "{} {}",
-                self.display_name(),
-                self.child().kill().await
-            ))
-        })
+        Box::pin(async { Ok(self.process.kill(self.display_name()).await) })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async {
-            let restarted = launch(
-                &self.program,
-                &self.directory,
-                &self.data,
-                &self.registry,
-                &self.time,
-                self.port,
-            )
-            .await;
-            let restarted = restarted.map_err(|error| error.to_string())?;
-            *self.child.lock().unwrap_or_else(PoisonError::into_inner) = restarted;
-            Ok(())
-        })
+        Box::pin(self.process.restart())
     }
 }
 
@@ -191,39 +168,6 @@ fn find_program(path: Option<&OsStr>) -> Option<PathBuf> {
         candidates.map(move |directory| directory.join(program))
     });
     programs.find(|program| program.is_file())
-}
-
-async fn launch(
-    program: &Path,
-    directory: &Path,
-    data: &Path,
-    registry: &Registry,
-    time: &Time,
-    port: u16,
-) -> Result<Child, ServerError> {
-    let spec = ProcessSpec {
-        name: "Redis".to_owned(),
-        program: program.to_owned(),
-        arguments: arguments(port),
-        environment: time.attach(Variables::default()),
-        directory: data.to_owned(),
-        logs: Logs::combined(directory.join("redis.log")),
-        account: None,
-        memory: None,
-        namespace: false,
-        routes: None,
-    };
-    let child = Child::start(spec, registry).await?;
-    let is_ready = readiness::output(&child, READY_MESSAGE);
-    readiness::wait_until_ready(
-        &child,
-        START_TIMEOUT,
-        readiness::max_timeout(START_TIMEOUT),
-        is_ready,
-    )
-    .await
-    .map_err(Box::new)?;
-    Ok(child)
 }
 
 fn arguments(port: u16) -> Vec<OsString> {
