@@ -23,6 +23,7 @@ use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue};
+use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::{
@@ -525,7 +526,7 @@ impl Queues for LeasedQueues {
         &'a self,
         queue: &'a str,
         body: &'a str,
-        attributes: &'a Map<String, Value>,
+        attributes: &'a [Attribute],
     ) -> BoxFuture<'a, Result<String, QueueFailure>> {
         Box::pin(self.send(queue, body, message_attributes(attributes)))
     }
@@ -676,20 +677,21 @@ fn visibility_timeout(queue: &Queue, settings: &BTreeMap<String, String>) -> Opt
     rendered.ok()?.trim().parse().ok()
 }
 
-/// Converts message attributes from their JSON form. Returns `None` if there are none.
-fn message_attributes(json: &Map<String, Value>) -> Option<HashMap<String, MessageAttributeValue>> {
-    let convert = |(name, value): (&String, &Value)| {
-        let text = |member: &str| value.get(member)?.as_str().map(str::to_owned);
-        let bytes = text("BinaryValue").and_then(|text| STANDARD.decode(text).ok());
-        let built = MessageAttributeValue::builder()
-            .set_data_type(text("DataType"))
-            .set_string_value(text("StringValue"))
-            .set_binary_value(bytes.map(Blob::new))
-            .build();
-        Some((name.clone(), built.ok()?))
+/// Converts attributes for the SDK. Returns `None` if there are none.
+fn message_attributes(attributes: &[Attribute]) -> Option<HashMap<String, MessageAttributeValue>> {
+    let convert = |attribute: &Attribute| {
+        let data_type = attribute.data_type.as_ref()?;
+        let typed = MessageAttributeValue::builder().data_type(data_type);
+        // A type can have a label, as in `Binary.png`.
+        let value = if data_type.starts_with("Binary") {
+            typed.binary_value(Blob::new(attribute.value.clone()))
+        } else {
+            typed.string_value(String::from_utf8_lossy(&attribute.value))
+        };
+        Some((attribute.name.clone(), value.build().ok()?))
     };
-    let attributes: HashMap<_, _> = json.iter().filter_map(convert).collect();
-    (!attributes.is_empty()).then_some(attributes)
+    let converted: HashMap<_, _> = attributes.iter().filter_map(convert).collect();
+    (!converted.is_empty()).then_some(converted)
 }
 
 fn sdk_failure<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> QueueFailure {

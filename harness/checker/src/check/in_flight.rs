@@ -143,11 +143,10 @@ mod tests {
         let history = HistoryBuilder::new()
             .then(poll_event(1))
             .delivered("M1", "one")
-            .then(Event::VisibilityChanged {
+            .then(Event::Released {
                 call: CallId(9),
                 receipt: "one-1".into(),
                 message: None,
-                seconds: 0,
             })
             .then(poll_event(2))
             .then(poll_event(3));

@@ -173,6 +173,7 @@ impl Compactor {
             | Event::Sequenced { call, .. }
             | Event::Delivered { call, .. }
             | Event::Deleted { call, .. }
+            | Event::Released { call, .. }
             | Event::VisibilityChanged { call, .. }
             | Event::Streamed { call, .. }
             | Event::UnattributedStage { call, .. }

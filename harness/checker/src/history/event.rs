@@ -249,6 +249,12 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<bool>,
     },
+    /// A receiver returned a message to its queue.
+    Released {
+        call: CallId,
+        receipt: Text,
+        message: Option<MessageName>,
+    },
     /// A receiver changed the visibility timeout of a message.
     VisibilityChanged {
         call: CallId,
@@ -522,7 +528,8 @@ impl Event {
                 job,
                 ..
             } => [Some(request), route.as_mut(), job.as_mut()],
-            Self::VisibilityChanged { receipt: id, .. }
+            Self::Released { receipt: id, .. }
+            | Self::VisibilityChanged { receipt: id, .. }
             | Self::Accepted { job: id, .. }
             | Self::Alias { id, .. } => [Some(id), None, None],
             _ => return,

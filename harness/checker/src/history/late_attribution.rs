@@ -87,6 +87,7 @@ fn attribute(earlier: &mut Entry, message: &MessageName, crashed_role: Option<&s
         | Event::Sent { message, .. }
         | Event::Delivered { message, .. }
         | Event::Deleted { message, .. }
+        | Event::Released { message, .. }
         | Event::VisibilityChanged { message, .. }
         | Event::Expired { message, .. }
         | Event::Performed { message, .. } => message,

@@ -69,7 +69,7 @@ impl Tally {
         let Some(entry) = rest.first() else { return };
         match &entry.event {
             Event::Stage { stage, .. } => self.remove_hit(earlier, seq, stage, old_message),
-            Event::VisibilityChanged { seconds, .. } if *seconds > 0 => {
+            Event::VisibilityChanged { .. } => {
                 if let Some(extensions) = self.extensions.get_mut(old_message) {
                     *extensions = extensions.saturating_sub(1);
                 }
@@ -113,9 +113,8 @@ impl Tally {
             }
             Event::VisibilityChanged {
                 message: Some(message),
-                seconds,
                 ..
-            } if *seconds > 0 => *self.extensions.entry(message.clone()).or_default() += 1,
+            } => *self.extensions.entry(message.clone()).or_default() += 1,
             Event::Called {
                 caller,
                 kind,

@@ -196,12 +196,9 @@ impl Deliveries {
                 let by = caller.clone();
                 self.end_delivery(receipt, at, EndCause::Deleted { call, by });
             }
-            Event::VisibilityChanged {
-                call,
-                receipt,
-                seconds: 0,
-                ..
-            } => self.end_delivery(receipt, at, EndCause::Released { call: *call }),
+            Event::Released { call, receipt, .. } => {
+                self.end_delivery(receipt, at, EndCause::Released { call: *call })
+            }
             Event::VisibilityChanged { receipt, .. } => self.mark_visibility_changed(receipt),
             Event::Expired { receipt, .. } => self.end_delivery(receipt, at, EndCause::Expired),
             Event::Orphaned { receipts } => {
@@ -735,7 +732,14 @@ mod tests {
                 "unsettled valid undeleted holder",
             ),
             (drained, "valid undeleted drawn holder"),
-            (visibility(0), "undeleted"),
+            (
+                Event::Released {
+                    call: CallId(2),
+                    receipt: "r1".into(),
+                    message: None,
+                },
+                "undeleted",
+            ),
             (orphaned, "valid undeleted drawn"),
             (suspended, "valid undeleted drawn"),
             (deleted("r1", 1), "valid"),

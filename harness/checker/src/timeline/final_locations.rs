@@ -232,15 +232,10 @@ fn move_dead_letters<'e>(
     let unseen = counted.unwrap_or(0).saturating_sub(seen.count());
     let target = |queued: &QueueMessage<'_>| {
         let (_, name) = server_queue_location(manifest, queued.queue);
-        manifest.dependencies.values().find_map(|dependency| {
-            dependency
-                .config
-                .get::<SqsConfig>()?
-                .queues
-                .get(&name)?
-                .dead_letter
-                .as_ref()
-        })
+        manifest
+            .dependencies
+            .values()
+            .find_map(|dependency| dependency.config.redrive_policy(&name))
     };
     let mut movable: Vec<_> = queue_messages
         .values_mut()

@@ -693,16 +693,18 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
                 .by_caller(Some(caller))
                 .with_messages(message)
         }
+        Event::Released { call, message, .. } => with_caller(
+            LineBuilder::new(LineKind::Visible, Notable, "released message".to_owned())
+                .with_messages(message),
+            *call,
+        ),
         Event::VisibilityChanged {
             call,
             message,
             seconds,
             ..
         } => {
-            let text = match seconds {
-                0 => "released message".to_owned(),
-                _ => format!("set visibility timeout to {seconds} s"),
-            };
+            let text = format!("set visibility timeout to {seconds} s");
             with_caller(
                 LineBuilder::new(LineKind::Visible, Notable, text).with_messages(message),
                 *call,

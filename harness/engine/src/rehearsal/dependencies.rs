@@ -13,6 +13,7 @@ use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::Manifest;
 use rehearsal_process::ProcessSpec;
+use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{
     Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
@@ -220,7 +221,7 @@ impl Dependencies {
         dependency: &DependencyName,
         queue: &str,
         body: &str,
-        attributes: Option<&Map<String, Value>>,
+        attributes: Option<&[Attribute]>,
     ) -> Result<String, DependencyError> {
         let queues = self.queues(dependency);
         let put = match attributes {

@@ -77,6 +77,12 @@ impl<'e> HistoryIndex<'e> {
                         },
                     );
                 }
+                Event::Released { receipt, .. } => {
+                    if let Some(delivery) = index.delivery.get_mut(receipt.as_str()) {
+                        delivery.since = entry.at_us;
+                        delivery.visibility_timeout = Some(0);
+                    }
+                }
                 Event::VisibilityChanged {
                     receipt, seconds, ..
                 } => {

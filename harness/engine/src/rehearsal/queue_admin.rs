@@ -114,7 +114,7 @@ impl QueueAdmin {
             .messages()
             .begin_put_duplicate(message, &delivered.body);
         let body = &delivered.body;
-        let attributes = Some(&delivered.attributes);
+        let attributes = Some(delivered.attributes.as_slice());
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         self.record_put(message, &dependency, queue, &sent.await?);
         Ok(())

@@ -19,7 +19,7 @@ mod subject;
 
 pub use self::announcement::Announcement;
 pub use self::batch::{Batch, BatchEntry, RefusedEntry};
-pub use self::confirmed::{ConfirmedEffect, QueueMessage};
+pub use self::confirmed::{Attribute, ConfirmedEffect, MessageContent, QueueMessage};
 pub use self::correlate::{CallContext, Correlate, QueueNames, subjects_from_ids};
 pub use self::queue::{Item, QueueEffect};
 pub use self::reply::{Conflict, DurableStatement, ProtocolResponse, Reply};

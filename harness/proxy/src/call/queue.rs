@@ -1,5 +1,5 @@
-//! Describes changes to queues in SQL tables or Redis. Such queues have no receipt handles, so the
-//! proxy generates a *receipt* for each delivery.
+//! The changes to queues that a proxy attaches to a reply. The engine gets each as a
+//! [`ConfirmedEffect`](super::ConfirmedEffect), which adds the IDs that the manifest finds in the message.
 
 use bytes::Bytes;
 
@@ -35,23 +35,4 @@ pub struct Item {
     pub fields: Vec<(Bytes, Bytes)>,
     /// The ID of a stream entry.
     pub entry_id: Option<Bytes>,
-}
-
-impl Item {
-    /// Converts the item to the JSON format of an SQS message. `fields` becomes
-    /// `MessageAttributes`.
-    pub(crate) fn to_sqs_json(&self) -> serde_json::Value {
-        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        let attributes: serde_json::Map<String, serde_json::Value> = self
-            .fields
-            .iter()
-            .map(|(name, value)| {
-                (
-                    text(name),
-                    serde_json::json!({ "StringValue": text(value) }),
-                )
-            })
-            .collect();
-        serde_json::json!({ "Body": text(&self.body), "MessageAttributes": attributes })
-    }
 }

@@ -52,7 +52,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// masked in all output.
     fn register_sensitive(&self, _redactor: &Redactor) {}
 
-    /// Returns the receipt handles in the request.
+    /// Returns the receipts of the deliveries that the request names.
     fn receipts(&self) -> Vec<String> {
         Vec::new()
     }

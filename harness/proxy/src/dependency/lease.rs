@@ -14,6 +14,7 @@ use serde_json::{Map, Value};
 
 use super::runtime::ProtocolRuntime;
 use super::server::{ConnectionLog, Server};
+use crate::call::Attribute;
 use crate::intercept::{Proxy, ProxyContext};
 
 /// The source ports of the clients that connected to a server, excluding the harness itself. The
@@ -133,7 +134,7 @@ pub trait Queues: Send + Sync {
         &'a self,
         queue: &'a str,
         body: &'a str,
-        _attributes: &'a Map<String, Value>,
+        _attributes: &'a [Attribute],
     ) -> BoxFuture<'a, Result<String, QueueFailure>> {
         self.put(queue, body)
     }

@@ -46,8 +46,8 @@ pub(super) fn definitions() -> Vec<Step> {
                 world.check_countable(std::slice::from_ref(&target), expected).await?;
                 world.wait_until_idle().await?;
                 let extensions = world.find_entries(|event| {
-                    matches!(event, Event::VisibilityChanged { message: Some(message), seconds, .. }
-                        if *message == target && *seconds > 0)
+                    matches!(event, Event::VisibilityChanged { message: Some(message), .. }
+                        if *message == target)
                 });
                 expected.check(format!("visibility timeout extensions of {target}"), extensions.len())
             }),
@@ -97,10 +97,8 @@ fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
     let mut closed: std::collections::BTreeMap<&str, u64> = std::collections::BTreeMap::new();
     for entry in entries {
         let (receipt, is_final) = match &entry.event {
-            Event::Deleted { receipt, .. } => (receipt, true),
-            Event::VisibilityChanged {
-                receipt, seconds, ..
-            } => (receipt, *seconds == 0),
+            Event::Deleted { receipt, .. } | Event::Released { receipt, .. } => (receipt, true),
+            Event::VisibilityChanged { receipt, .. } => (receipt, false),
             _ => continue,
         };
         if let Some(at) = closed.get(receipt.as_str()) {
@@ -121,11 +119,10 @@ mod tests {
 
     #[test]
     fn detects_reused_receipt() {
-        let released = |receipt: &str| Event::VisibilityChanged {
+        let released = |receipt: &str| Event::Released {
             call: CallId(1),
             receipt: receipt.into(),
             message: None,
-            seconds: 0,
         };
         assert_eq!(
             find_reused_receipt(&HistoryBuilder::new().entries()),

@@ -183,7 +183,7 @@ async fn check_restart_before_scan(rehearsal: &mut Rehearsal, url: &str) {
                 .iter()
                 .filter_map(|entry| match entry.event {
                     Event::Delivered { .. } => Some("delivered"),
-                    Event::VisibilityChanged { .. } => Some("released"),
+                    Event::Released { .. } => Some("released"),
                     Event::Deleted { .. } => Some("deleted"),
                     _ => None,
                 });

@@ -5,7 +5,6 @@
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
-use rehearsal_manifest::lookup;
 use rehearsal_manifest::{CaptureSource, CorrelationRule, Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
     CallContext, ConfirmedEffect, Correlate, IdCandidate, Subject, subjects_from_ids,
@@ -14,6 +13,7 @@ use rehearsal_proxy::intercept::Reply;
 use serde_json::Value;
 
 use super::SqsRequest;
+use super::message::{lookup_message, message_body};
 use crate::proxy::SqsReply;
 
 impl Correlate for SqsRequest {
@@ -174,7 +174,7 @@ fn subjects(
             .iter()
             .filter_map(|(name, selector)| match selector {
                 CaptureSource::Selector(selector) => {
-                    let found = lookup::lookup_message(selector, item).into_iter().next()?;
+                    let found = lookup_message(selector, item).into_iter().next()?;
                     Some((name.clone(), found))
                 }
                 CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
@@ -221,12 +221,12 @@ fn ids_in_message(
     let attributes = message.get("MessageAttributes").and_then(Value::as_object);
     let attributes = attributes.into_iter().flatten();
     let attributes = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
-    let texts = lookup::message_body(message).into_iter().chain(attributes);
+    let texts = message_body(message).into_iter().chain(attributes);
     let texts = texts.map(str::as_bytes);
     match manifest.messages.correlate.get(dependency) {
         Some(CorrelationRule::Selectors(selectors)) => selectors
             .iter()
-            .flat_map(|selector| lookup::lookup_message(selector, message))
+            .flat_map(|selector| lookup_message(selector, message))
             .map(IdCandidate::Exact)
             .collect(),
         Some(CorrelationRule::AnyValue) => texts.map(IdCandidate::text).collect(),

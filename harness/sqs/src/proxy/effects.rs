@@ -4,6 +4,7 @@
 use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, QueueMessage};
 use serde_json::Value;
 
+use super::message::content;
 use super::{Deletion, SqsReply, SqsRequest};
 
 /// Returns the queue changes that `reply` confirms. `ids` extracts the candidate IDs from a
@@ -24,7 +25,7 @@ pub(super) fn confirmed_effects(
         queue: queue.clone(),
         message_id,
         ids: ids(item),
-        item: item.clone(),
+        content: content(item),
     };
     match request.action.as_str() {
         "SendMessage" => text(&reply.body, "MessageId")
@@ -95,9 +96,10 @@ fn fifo_position(queue: &str, sent: &Value, result: &Value) -> Option<ConfirmedE
 }
 
 fn visibility(item: &Value) -> Option<ConfirmedEffect> {
-    Some(ConfirmedEffect::VisibilityChanged {
-        receipt: item.get("ReceiptHandle")?.as_str()?.to_owned(),
-        seconds: item.get("VisibilityTimeout")?.as_i64()?,
+    let receipt = item.get("ReceiptHandle")?.as_str()?.to_owned();
+    Some(match item.get("VisibilityTimeout")?.as_i64()? {
+        0 => ConfirmedEffect::Released { receipt },
+        seconds => ConfirmedEffect::VisibilityChanged { receipt, seconds },
     })
 }
 

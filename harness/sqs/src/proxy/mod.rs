@@ -23,6 +23,7 @@ mod confinement;
 mod correlation;
 mod effects;
 mod error;
+mod message;
 mod names;
 mod rewrite;
 mod signer;

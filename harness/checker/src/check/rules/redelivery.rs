@@ -147,7 +147,8 @@ impl<'e> Tracker<'e> {
             Event::Receiving { incarnation, .. } => {
                 self.last_polls.insert(incarnation, entry.seq);
             }
-            Event::VisibilityChanged { call, receipt, .. } => {
+            Event::Released { call, receipt, .. }
+            | Event::VisibilityChanged { call, receipt, .. } => {
                 // Ignore a visibility change by a process other than the owner, because the owner
                 // may still be working on the message.
                 let process = self.callers.get(call).map(|(_, process)| *process);
@@ -188,12 +189,7 @@ impl<'e> Tracker<'e> {
                     self.last_failures.insert(process, entry.seq);
                 }
             }
-            Event::VisibilityChanged {
-                call,
-                receipt,
-                seconds: 0,
-                ..
-            } if self.table_reads.contains(call) => {
+            Event::Released { call, receipt, .. } if self.table_reads.contains(call) => {
                 let id = self
                     .table
                     .get(receipt)
@@ -406,11 +402,10 @@ mod tests {
     #[test]
     fn accepts_redelivery_after_release_crash_or_fault() {
         let receipt = format!("copy-{}", received().last_call().0);
-        let released = received().then(Event::VisibilityChanged {
+        let released = received().then(Event::Released {
             call: CallId(900),
             receipt: receipt.into(),
             message: Some("M1".into()),
-            seconds: 0,
         });
         let lost = received().exited(ExitCause::Requested, &["M1"]);
         let faulted = received().triggered(1).confirmed(1);
@@ -439,11 +434,10 @@ mod tests {
                 transaction: None,
                 content: None,
             });
-            events.push(Event::VisibilityChanged {
+            events.push(Event::Released {
                 call,
                 receipt: receipt.into(),
                 message: Some("M1".into()),
-                seconds: 0,
             });
             let history = HistoryBuilder::from_events(events).with_last_call_id(call.0);
             warning_texts(&history.delivered("M1", "copy")).len()

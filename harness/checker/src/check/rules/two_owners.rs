@@ -177,6 +177,7 @@ fn queue_calls(evidence: Evidence<'_>) -> FxHashSet<CallId> {
             Event::Sent { call, .. }
             | Event::Delivered { call, .. }
             | Event::Deleted { call, .. }
+            | Event::Released { call, .. }
             | Event::VisibilityChanged { call, .. } => Some(*call),
             _ => None,
         })

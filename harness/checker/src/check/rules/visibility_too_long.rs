@@ -40,6 +40,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 let seconds = u64::try_from(*seconds).unwrap_or_default();
                 timeouts.insert(receipt, (entry.at_us, seconds));
             }
+            Event::Released { receipt, .. } => {
+                timeouts.insert(receipt, (entry.at_us, 0));
+            }
             Event::Expired {
                 receipt,
                 message_id,

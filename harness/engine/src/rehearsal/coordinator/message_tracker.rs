@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::{Event, OtherJob};
 use rehearsal_core::ids::{Caller, DependencyName, MessageName};
-use rehearsal_proxy::call::IdCandidate;
+use rehearsal_proxy::call::{IdCandidate, MessageContent};
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -13,7 +13,6 @@ use super::fault_schedule::FaultSchedule;
 use super::shared::{Shared, State};
 use crate::rehearsal::correlation::PendingCorrelation;
 use crate::rehearsal::correlation::deferred::RecordKind;
-use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
 
 /// Tells the correlator which IDs belong to which message, and records what happens to each message
 /// in the history.
@@ -315,7 +314,7 @@ impl MessageTracker {
     }
 
     /// Returns the body and attributes that `message` had when it was first delivered.
-    pub(crate) fn delivered_message(&self, message: &MessageName) -> Option<DeliveredMessage> {
+    pub(crate) fn delivered_message(&self, message: &MessageName) -> Option<MessageContent> {
         self.shared
             .state()
             .correlator

@@ -276,6 +276,7 @@ fn has_worked_during(entries: &[Entry], outage: FaultId) -> bool {
                 | Event::Sent { .. }
                 | Event::Delivered { .. }
                 | Event::Deleted { .. }
+                | Event::Released { .. }
                 | Event::VisibilityChanged { .. }
                 | Event::Stage {
                     message: Some(_),

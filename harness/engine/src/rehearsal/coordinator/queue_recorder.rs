@@ -5,13 +5,12 @@ use std::sync::Arc;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::{Delivery, KnownDelivery};
 use rehearsal_manifest::lookup;
-use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, QueueMessage};
+use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, MessageContent, QueueMessage};
 use rehearsal_proxy::intercept::Call;
 
 use super::message_tracker::MessageTracker;
 use super::shared::{Shared, State};
 use crate::rehearsal::correlation::deferred::RecordKind;
-use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
 use crate::rehearsal::correlation::unattributed::TrafficKind;
 
 /// Records in the history what each call did to a queue.
@@ -74,6 +73,7 @@ impl QueueRecorder {
                 message_id,
                 kept,
             } => deleted_event(state, call, receipt, message_id, kept),
+            ConfirmedEffect::Released { receipt } => released_event(state, call, receipt),
             ConfirmedEffect::VisibilityChanged { receipt, seconds } => {
                 visibility_event(state, call, receipt, seconds)
             }
@@ -98,7 +98,7 @@ impl QueueRecorder {
             queue,
             message_id,
             ids,
-            item,
+            content,
         } = queued;
         let kind = TrafficKind::Sent {
             queue: queue.clone(),
@@ -107,7 +107,7 @@ impl QueueRecorder {
         all.push(IdCandidate::Exact(message_id.clone()));
         let message = state
             .correlator
-            .correlate_queue_message(call, kind, &all, &item);
+            .correlate_queue_message(call, kind, &all, &content);
         let mut ids = IdCandidate::exact_values(ids);
         if message.is_some() && ids.len() < 2 {
             ids.clear();
@@ -145,7 +145,7 @@ impl QueueRecorder {
             queue,
             message_id,
             mut ids,
-            item,
+            content,
         } = queued;
         state.activity.record_delivery(call, &queue);
         if let Some(process) = call.caller.incarnation() {
@@ -153,7 +153,7 @@ impl QueueRecorder {
                 .work
                 .record_delivery(process, self.shared.history().last());
         }
-        let body = lookup::message_body(&item).unwrap_or_default();
+        let body = &content.body;
         ids.push(IdCandidate::Exact(message_id.clone()));
         if state.correlator.messages_of(&ids).is_empty()
             && let Some(message) = state.correlator.take_pending_put(body)
@@ -165,19 +165,19 @@ impl QueueRecorder {
         };
         let message = state
             .correlator
-            .correlate_queue_message(call, kind, &ids, &item);
+            .correlate_queue_message(call, kind, &ids, &content);
         let pending = if let Some(message) = &message {
             state.correlator.learn(&message_id, message);
             state.correlator.learn(receipt, message);
             state
                 .correlator
-                .record_first_delivery(message, || DeliveredMessage::from_item(body, &item));
+                .record_first_delivery(message, || content.clone());
             None
         } else {
             let deferred_kind = RecordKind::QueueMessage {
                 message_id: message_id.clone(),
                 receipt: Some(receipt.to_owned()),
-                body: Some(DeliveredMessage::from_item(body, &item)),
+                body: Some(content.clone()),
             };
             Some((ids, deferred_kind))
         };
@@ -227,6 +227,17 @@ fn deleted_event(
         message: known.and_then(|known| known.message),
         receipt: receipt.into(),
         kept,
+    };
+    (event, pending)
+}
+
+fn released_event(state: &State, call: &Call, receipt: String) -> (Event, PendingIds) {
+    let known = state.journal.deliveries(|all| all.lookup(&receipt));
+    let pending = pending_ids(known.as_ref());
+    let event = Event::Released {
+        call: call.id,
+        receipt: receipt.into(),
+        message: known.and_then(|known| known.message),
     };
     (event, pending)
 }

@@ -202,8 +202,7 @@ impl Survey {
                 settled: count(|effect| {
                     matches!(
                         effect,
-                        ConfirmedEffect::Deleted { .. }
-                            | ConfirmedEffect::VisibilityChanged { seconds: 0, .. }
+                        ConfirmedEffect::Deleted { .. } | ConfirmedEffect::Released { .. }
                     )
                 }),
             });

@@ -11,10 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use rehearsal_core::ids::{FaultId, Incarnation, MessageName, StageName};
-use rehearsal_proxy::call::IdCandidate;
+use rehearsal_proxy::call::{IdCandidate, MessageContent};
 
 use super::aliases::contains_id;
-use super::delivered_message::DeliveredMessage;
 
 /// The deferred records, indexed by the IDs that they wait for.
 #[derive(Debug, Default)]
@@ -167,7 +166,7 @@ pub(crate) enum RecordKind {
     QueueMessage {
         message_id: String,
         receipt: Option<String>,
-        body: Option<DeliveredMessage>,
+        body: Option<MessageContent>,
     },
     Entry,
 }

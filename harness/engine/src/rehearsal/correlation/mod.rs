@@ -54,7 +54,6 @@
 mod aliases;
 mod co_occurrence;
 pub(crate) mod deferred;
-pub(crate) mod delivered_message;
 mod links;
 pub(crate) mod occurrences;
 pub mod search;
@@ -68,14 +67,15 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{CallId, Caller, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{Manifest, Stage};
-use rehearsal_proxy::call::{DurableStatement, Effect, IdCandidate, Reply, Request, Subject};
+use rehearsal_proxy::call::{
+    DurableStatement, Effect, IdCandidate, MessageContent, Reply, Request, Subject,
+};
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use rehearsal_proxy::intercept::Call;
 
 use self::aliases::Aliases;
 use self::co_occurrence::CoOccurrences;
 use self::deferred::{Deferrals, DeferredRecord, ProvisionalInjection, RecordKind, UndecidedFault};
-use self::delivered_message::DeliveredMessage;
 use self::links::{Links, Origin, generated_ids};
 use self::search::KnownIds;
 use self::unattributed::{Content, Diagnosis, TrafficKind, Unattributed};
@@ -148,7 +148,7 @@ pub(crate) struct Correlator {
     /// IDs that are known to belong to no message.
     unrelated: BTreeSet<String>,
     /// The first delivery of each message.
-    bodies: BTreeMap<MessageName, DeliveredMessage>,
+    bodies: BTreeMap<MessageName, MessageContent>,
     /// The messages of the scenario, in order.
     declared: IndexSet<MessageName>,
     /// The body and name of each message that the harness is currently putting on a queue.
@@ -226,12 +226,12 @@ impl Correlator {
     pub(crate) fn record_first_delivery(
         &mut self,
         message: &MessageName,
-        content: impl FnOnce() -> DeliveredMessage,
+        content: impl FnOnce() -> MessageContent,
     ) {
         self.bodies.entry(message.clone()).or_insert_with(content);
     }
 
-    pub(crate) fn first_delivery(&self, message: &MessageName) -> Option<&DeliveredMessage> {
+    pub(crate) fn first_delivery(&self, message: &MessageName) -> Option<&MessageContent> {
         self.bodies.get(message)
     }
 
@@ -584,7 +584,7 @@ impl Correlator {
         call: &Call,
         kind: TrafficKind,
         ids: &[IdCandidate],
-        item: &serde_json::Value,
+        content: &MessageContent,
     ) -> Option<MessageName> {
         let message = self.aliases.messages(ids).into_iter().next();
         let message = message.or_else(|| self.infer(call, &kind, ids));
@@ -599,7 +599,7 @@ impl Correlator {
                 (call.dependency.clone(), kind),
                 call.caller.to_string(),
                 ids.to_vec(),
-                || Content::Message(item.clone()),
+                || Content::Message(content.clone()),
                 self.aliases.known(),
             );
         }

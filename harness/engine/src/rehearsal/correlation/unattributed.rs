@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::lookup;
 use rehearsal_manifest::{CorrelationRule, Dependency, Manifest, Selector};
-use rehearsal_proxy::call::{IdCandidate, Request};
+use rehearsal_proxy::call::{Attribute, IdCandidate, MessageContent, Request};
 use serde_json::Value;
 
 use super::aliases::identified_messages;
@@ -35,7 +35,7 @@ pub(crate) enum TrafficKind {
 /// The content of a sample.
 #[derive(Clone, Debug)]
 pub(crate) enum Content {
-    Message(Value),
+    Message(MessageContent),
     Request(Request),
 }
 
@@ -183,11 +183,11 @@ impl Content {
     fn find_ids(&self, known: &KnownIds) -> Vec<IdMatch> {
         match self {
             Self::Message(message) => {
-                let body = lookup::message_body(message).unwrap_or_default();
+                let body = &message.body;
                 let mut matches = search::find(known, &Root::Body, body.as_bytes());
-                for (name, value) in lookup::attributes(message) {
+                for Attribute { name, value, .. } in &message.attributes {
                     let root = Root::Named("attribute", name.to_owned());
-                    matches.extend(search::find(known, &root, &value));
+                    matches.extend(search::find(known, &root, value));
                 }
                 matches
             }
@@ -206,13 +206,13 @@ impl Content {
     pub(crate) fn structure(&self, known: &KnownIds) -> String {
         match self {
             Self::Message(message) => {
-                let body = lookup::message_body(message).unwrap_or_default();
+                let body = &message.body;
                 let body = search::describe_structure(known, body.as_bytes());
-                let attributes = lookup::attributes(message);
-                let attributes: Vec<String> = attributes
-                    .into_iter()
-                    .map(|(name, value)| {
-                        format!("{name}: {}", search::describe_structure(known, &value))
+                let attributes: Vec<String> = message
+                    .attributes
+                    .iter()
+                    .map(|Attribute { name, value, .. }| {
+                        format!("{name}: {}", search::describe_structure(known, value))
                     })
                     .collect();
                 if attributes.is_empty() {
