@@ -201,8 +201,8 @@ impl Essentials {
                 for stage in names.names("stage").unwrap_or_default() {
                     let mut keywords = names.keywords("stage", stage).split(' ');
                     if keywords.any(|keyword| keyword == word) {
-                        phrases.push(stems(&format!("at {stage}")));
-                        phrases.push(stems(&format!("reached {stage}")));
+                        let leads = ["at", "before", "after", "reached"];
+                        phrases.extend(leads.map(|lead| stems(&format!("{lead} {stage}"))));
                     }
                 }
                 parts.push(phrases);
@@ -264,7 +264,18 @@ impl<W> Search<'_, W> {
                 query.choice(name.clone(), &own.collect::<Vec<_>>())
             };
             let mut rated: Vec<Choice> = known.iter().zip(&*descriptions).map(rate).collect();
-            rated.retain(|choice| !query.contradicts(names.keywords(kind, &choice.text)));
+            rated.retain(|choice| {
+                !query.contradicts(&choice.text)
+                    && !query.contradicts(names.keywords(kind, &choice.text))
+            });
+            // The side that the query asks for may have no stage, but a known call has both.
+            if kind == "stage" && step.expression.contains("{side}") {
+                for call in names.names("pattern").unwrap_or_default() {
+                    let described =
+                        query.covered_by(&names.searchable("pattern", call), NAME_DESCRIPTION);
+                    rated.push(query.choice(call.clone(), &described));
+                }
+            }
             if names.accepts_quoted(kind) {
                 let quoted = query.words.iter().filter(|word| word.starts_with('"'));
                 rated.extend(quoted.map(|word| query.choice(word.clone(), by_step)));

@@ -188,6 +188,7 @@ functions!(A1 A2);
 functions!(A1 A2 A3);
 functions!(A1 A2 A3 A4);
 functions!(A1 A2 A3 A4 A5);
+functions!(A1 A2 A3 A4 A5 A6);
 
 impl Argument for MessageFilter {
     const KINDS: &[&str] = &["target"];

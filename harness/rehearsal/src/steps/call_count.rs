@@ -11,7 +11,7 @@ use rehearsal_manifest::{Manifest, StageTrigger};
 
 use super::count::Count;
 use super::parameters::CallText;
-use super::{ScenarioWorld, Step, StepResult, call_fault, request, total};
+use super::{ScenarioWorld, Step, StepResult, call_pattern, request, total};
 
 const COUNT: &str = "the {process} made {count} call(s) of/to {call}";
 const RATE: &str = "the {process} made at most {int} call(s) of/to {call} in any second";
@@ -123,7 +123,7 @@ fn parse_pattern(manifest: &Manifest, text: &str) -> Result<CallPattern, StepErr
         Some((action, queue)) if SQS.actions().contains(&action) => format!("{action} {queue}"),
         _ => text.to_owned(),
     };
-    call_fault::parse_pattern(manifest, &text)
+    call_pattern::parse_pattern(manifest, &text)
 }
 
 async fn matching_calls(

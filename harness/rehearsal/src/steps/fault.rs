@@ -14,30 +14,29 @@ use rehearsal_manifest::protocol::{Capability, Protocol, Unsupported};
 use rehearsal_manifest::{Manifest, Pattern, StageTrigger, nearest};
 
 use super::parameters::Frequency;
-use super::{ScenarioWorld, Step, StepResult, call_fault};
+use super::{ScenarioWorld, Step, StepResult, call_pattern};
 
 /// The words that a fault step can start with.
-pub(super) const PROCESS: &str = "the {process}";
-pub(super) const CHILD: &str = "a child of the {process}";
-
-/// The part of a step expression that says where the fault is injected.
-pub(super) const AT_STAGE: &str = "at {stage} of {target}";
+const PROCESS: &str = "the {process}";
+const CHILD: &str = "a child of the {process}";
 
 const KILLED: &str = "is killed";
 
-pub(super) const KILL: Effect = Effect::Signal(Signal::SIGKILL);
+const KILL: Effect = Effect::Signal(Signal::SIGKILL);
 
 /// Returns one step for each type of fault that can be injected at a stage.
 pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, KILLED)
-            .with_synonyms("crashes crash dies die sigkill kill oom after before while during when")
+            .with_synonyms("crashes crash dies die sigkill kill oom while during when")
             .doc("Sends SIGKILL to the process when it reaches the stage with the message. The \
-             harness then restarts the process.")
+             harness then restarts the process. In place of a stage, each fault can name a call, as in \
+             `before \"update parcels\"` or `after \"POST /charges\"`. After a call, its effect has \
+             happened, but the process has not seen the reply.")
             .example("Given the worker is killed at processing of M3 every time")
             .read_and_run(manifest, at_stage(|()| KILL), arm),
         definition(PROCESS, "gets/receives {signal}")
-            .with_synonyms("receives receive sent while during when after before")
+            .with_synonyms("receives receive sent while during when")
             .doc("Sends the signal to the process when it reaches the stage. After SIGSTOP, the \
              process stays suspended until a step resumes it.")
             .example("Given the worker gets SIGTERM at processing of M3 once")
@@ -52,6 +51,10 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("Suspends the process (SIGSTOP) at the stage, and resumes it after the duration.")
             .example("Given the worker is paused for 2s at processing of M1 once")
             .read_and_run(manifest, at_stage(Effect::Pause), arm),
+        definition(PROCESS, "exceeds the visibility timeout")
+            .doc("Makes the queue redeliver the message while the process goes on working on it.")
+            .example("Given the worker exceeds the visibility timeout before \"update parcels\" of M1 once")
+            .read_and_run(manifest, at_stage(|()| Effect::Redeliver), arm),
         definition(PROCESS, "loses its request")
             .with_synonyms("dropped drop lost")
             .doc("Drops the stage's call before it reaches the dependency, then closes the connection.")
@@ -222,15 +225,11 @@ pub(super) fn recoveries() -> Vec<Step> {
     ]
 }
 
+/// Creates a fault step that can be written with `{times}` after the location, with `{times}` before
+/// the location, or without `{times}`. The form with a comma accepts `, if reached` without a count.
 #[track_caller]
 fn definition(subject: &str, effect: &str) -> StepDefinition {
-    fault_step(subject, effect, AT_STAGE)
-}
-
-/// Creates a fault step that can be written with `{times}` after `location`, with `{times}` before
-/// `location`, or without `{times}`. The form with a comma accepts `, if reached` without a count.
-#[track_caller]
-pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
+    let location = "{side} {stage} of {target}";
     let main = format!("{subject} {effect} {location} {{times}}");
     let aliases = [
         format!("{subject} {effect} {{times}} {location}"),
@@ -255,19 +254,53 @@ fn at_stage<Param>(
     &Manifest,
     ProcessRef,
     Param,
+    String,
     StageName,
     MessageFilter,
     Frequency,
 ) -> Result<Fault, StepError>
 + Clone {
-    move |manifest, process, param, stage, target, frequency| {
+    move |manifest, process, param, side, stage, target, frequency| {
         let effect = effect(param);
         if let Effect::Delay(Duration::ZERO) | Effect::Pause(Duration::ZERO) = effect {
             return Err(StepError::invalid("the delay must be greater than zero"));
         }
-        let point = point(manifest, process, stage)?;
+        let mut point = point(manifest, process, stage)?;
+        match side.as_str() {
+            "before" => set_side(manifest, &mut point, &effect, Side::Before)?,
+            "after" => set_side(manifest, &mut point, &effect, Side::After)?,
+            _ => {}
+        }
         validate(manifest, frequency.fault(effect, point, target))
     }
+}
+
+/// Moves `point` to the `wanted` side of its call. Fails if the effect or the stage has another side,
+/// because the step would then test something else than it says.
+fn set_side(manifest: &Manifest, point: &mut Point, effect: &Effect, wanted: Side) -> StepResult {
+    if effect.side().is_some_and(|side| side != wanted) {
+        return Err(
+            StepError::invalid("this fault happens on the other side of a call")
+                .with_help("use `at`"),
+        );
+    }
+    match point {
+        Point::Call { side, .. } => *side = wanted,
+        Point::Stage { stage, .. } => {
+            let trigger = &manifest.stages[&*stage].trigger;
+            if !matches!(trigger, StageTrigger::Call { side, .. } if *side == wanted) {
+                let help = format!(
+                    "use `at {stage}`, or name the call, as in `before \"update parcels\"`"
+                );
+                return Err(StepError::invalid(format!(
+                    "stage `{stage}` is not on that side of a call"
+                ))
+                .with_help(help));
+            }
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Returns the fault that blocks the process, and the message that the process waits for.
@@ -342,10 +375,10 @@ pub(crate) fn point(
     stage: StageName,
 ) -> Result<Point, StepError> {
     let ProcessRef { role, instance } = process;
-    if let Some(pattern) = call_fault::quoted_pattern(&stage) {
+    if let Some(pattern) = call_pattern::quoted_pattern(&stage) {
         // `validate` moves a fault that changes the request to the other side of the call.
         let side = Side::After;
-        let pattern = call_fault::parse_pattern(manifest, pattern)?;
+        let pattern = call_pattern::parse_pattern(manifest, pattern)?;
         return Ok(Point::Call {
             role,
             instance,
@@ -393,10 +426,10 @@ fn check_has_stages(manifest: &Manifest, role: &RoleName) -> StepResult {
 pub(crate) fn validate(manifest: &Manifest, mut fault: Fault) -> Result<Fault, StepError> {
     match &mut fault.scope.point {
         Point::Call { side, pattern, .. } => {
-            call_fault::check(manifest, pattern, &fault.effect)?;
+            call_pattern::check(manifest, pattern, &fault.effect)?;
             *side = fault.effect.side().unwrap_or(*side);
         }
-        Point::Stage { stage, .. } if call_fault::quoted_pattern(stage).is_none() => {
+        Point::Stage { stage, .. } if call_pattern::quoted_pattern(stage).is_none() => {
             let stage = stage.clone();
             check_effect(manifest, &stage, &fault.effect)?;
             check_reachable(manifest, &stage, &fault)?;

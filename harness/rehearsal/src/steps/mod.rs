@@ -2,7 +2,7 @@
 //! [`rehearsal_engine::rehearsal`].
 
 mod call_count;
-mod call_fault;
+mod call_pattern;
 mod checks;
 mod client;
 mod consumption;
@@ -84,7 +84,7 @@ pub(crate) fn step_library(
         .with_check(move |scenario, steps| order::check(&definitions, scenario, steps))
         .with_check({
             let manifest = Arc::clone(manifest);
-            move |_, steps| call_fault::check_patterns(&manifest, steps)
+            move |_, steps| call_pattern::check_patterns(&manifest, steps)
         })
         .with_check(|_, steps| exploration::check(steps))
         .with_check(declared::check)
@@ -131,8 +131,6 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("faults", faults(fault::holds(manifest))),
         ("faults", faults(fault::other_faults(manifest))),
         ("faults", faults(fault::recoveries())),
-        ("faults", faults(call_fault::process_faults(manifest))),
-        ("faults", faults(call_fault::child_faults(manifest))),
         ("outages", faults(outage::proxy_outages(manifest))),
         ("outages", faults(outage::reply_outages(manifest))),
         ("outages", faults(request::failures(manifest))),

@@ -16,7 +16,7 @@ use rehearsal_manifest::protocol::Capability;
 use rehearsal_manifest::{Manifest, Stage};
 
 use super::total::check_total;
-use super::{ScenarioWorld, Step, StepResult, call_fault};
+use super::{ScenarioWorld, Step, StepResult, call_pattern};
 
 /// The steps that stop a dependency's server. A scenario with one of these steps gets its own
 /// server instead of sharing one with other scenarios.
@@ -459,10 +459,10 @@ fn parse_trigger(
     names: &TriggerNames,
 ) -> Result<Trigger, StepError> {
     let mut names = names.clone();
-    if let Some(stage) = call_fault::leading_pattern(text) {
-        call_fault::parse_pattern(
+    if let Some(stage) = call_pattern::leading_pattern(text) {
+        call_pattern::parse_pattern(
             manifest,
-            call_fault::quoted_pattern(&stage).unwrap_or_default(),
+            call_pattern::quoted_pattern(&stage).unwrap_or_default(),
         )?;
         names.stages.push(stage);
     }

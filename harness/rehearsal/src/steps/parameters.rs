@@ -52,7 +52,7 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
         .with_types(parameter_types())
         .with_quoted_values("stage")
         .with("pattern", calls_of_stages(manifest).into_keys())
-        .with_quoted_values("pattern")
+        .with("side", ["at", "before", "after"])
         .with(
             "outcome",
             manifest.terminal.keys().cloned().chain(other_stages),

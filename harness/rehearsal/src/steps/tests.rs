@@ -39,6 +39,8 @@ fn accepts_variants_of_counts_and_names() {
     for step in [
         "When the Database is restarted",
         "When 2s pass",
+        "Given the worker is killed after committed of M2",
+        "Given the worker is held after \"DeleteMessage\" of M2",
         "Given the worker is killed 3 times at processing of M3",
         "Given the worker is killed at processing of M3 twice",
         "Given the worker is killed at processing of M3",
@@ -108,6 +110,8 @@ fn rejects_steps_that_check_nothing_or_come_in_the_wrong_order() {
         "When the worker crashes 3 times",
         "Then M1 never reached \"RecieveMessage\"",
         "Then every test survives",
+        "Given the worker is killed before committed of M2",
+        "Given the worker loses the reply before \"DeleteMessage\" of M2",
     ] {
         assert!(plan(&library, steps).is_err(), "{steps}");
     }
@@ -119,7 +123,7 @@ fn first_hint_is_a_step_that_means_the_same() {
     let wrong = [
         (
             "Given the worker crashes after committing the result of M1",
-            "the worker is killed at committed of M1",
+            "the worker is killed after committed of M1",
         ),
         (
             "Given the worker hangs for 5 seconds while processing M1",

@@ -30,7 +30,7 @@ use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 
 use super::call_count::counted_dependencies;
-use super::call_fault::{parse_pattern, quoted_pattern, watched_stages};
+use super::call_pattern::{parse_pattern, quoted_pattern, watched_stages};
 use super::count::Count;
 use super::excuse::{self, Failure};
 use super::exploration::Explorer;

@@ -1,4 +1,4 @@
-//! Steps that inject a fault at a call. They select the call with a pattern instead of a stage.
+//! Reads and checks the call patterns that a step can have in place of a stage.
 
 use std::sync::Arc;
 
@@ -12,109 +12,9 @@ use rehearsal_gherkin::{
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::{Manifest, nearest};
 
-use super::fault::{AT_STAGE, CHILD, KILL, PROCESS, arm, check_code, fault_step};
+use super::fault::check_code;
 use super::parameters::Frequency;
 use super::{Step, StepResult};
-
-/// Returns the steps that affect a process, for example by killing it, just before or after a call.
-pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
-    vec![
-        definition(PROCESS, "is killed before")
-            .with_synonyms("crashes dies")
-            .doc("Sends SIGKILL just before the process makes a matching call for the message. The \
-             pattern is part of a SQL statement, an SQS action, or an HTTP method and route.")
-            .example("Given the worker is killed before \"update parcels\" of M3 once")
-            .read_and_run(manifest, at_call(Some(Side::Before), |()| KILL), arm),
-        definition(PROCESS, "is killed after")
-            .with_synonyms("crashes dies")
-            .doc("Sends SIGKILL after the call has taken effect but before the process sees the reply.")
-            .example("Given the worker is killed after \"DeleteMessage\" of M3 once")
-            .read_and_run(manifest, at_call(Some(Side::After), |()| KILL), arm),
-        definition(PROCESS, "gets/receives {signal} before")
-            .doc("Sends the signal just before the process makes a matching call for the message.")
-            .example("Given the worker gets SIGTERM before \"POST /parcels\" of M1 once")
-            .read_and_run(manifest, at_call(Some(Side::Before), Effect::Signal), arm),
-        definition(PROCESS, "gets/receives {signal} after")
-            .doc("Sends the signal after the call has taken effect but before the process sees the reply.")
-            .example("Given the worker gets SIGTERM after \"commit of update parcels\" of M1 once")
-            .read_and_run(manifest, at_call(Some(Side::After), Effect::Signal), arm),
-        definition(PROCESS, "is held before")
-            .doc("Blocks the process just before a matching call, until a step releases it.")
-            .example("Given the worker is held before \"update parcels\" of M1 once")
-            .read_and_run(manifest, at_call(Some(Side::Before), |()| Effect::Hold(None)), arm),
-        definition(PROCESS, "is paused for {duration} before")
-            .doc("Suspends the process (SIGSTOP) just before the call and resumes it (SIGCONT) after \
-             the duration.")
-            .example("Given the worker is paused for 2s before \"update parcels\" of M1 once")
-            .read_and_run(manifest, at_call(Some(Side::Before), Effect::Pause), arm),
-        definition(PROCESS, "exceeds the visibility timeout before")
-            .doc("Makes the queue redeliver the message while the process is still working on it. \
-             The call proceeds.")
-            .example("Given the worker exceeds the visibility timeout before \"update parcels\" of M1 once")
-            .read_and_run(manifest, at_call(Some(Side::Before), |()| Effect::Redeliver), arm),
-    ]
-}
-
-pub(super) fn child_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
-    vec![
-        definition(CHILD, "is killed before")
-            .doc(
-                "Sends SIGKILL only to the child process that is about to make a matching call for \
-             the message.",
-            )
-            .example("Given a child of the worker is killed before \"POST /parcels\" of M3 once")
-            .read_and_run(
-                manifest,
-                at_call(Some(Side::Before), |()| Effect::KillChild),
-                arm,
-            ),
-        definition(CHILD, "is killed after")
-            .doc(
-                "Sends SIGKILL only to the child process that made the call, after the call has \
-             taken effect but before the child sees the reply.",
-            )
-            .example("Given a child of the worker is killed after \"POST /parcels\" of M3 once")
-            .read_and_run(
-                manifest,
-                at_call(Some(Side::After), |()| Effect::KillChild),
-                arm,
-            ),
-    ]
-}
-
-#[track_caller]
-fn definition(subject: &str, effect: &str) -> StepDefinition {
-    let (effect, preposition) = effect
-        .rsplit_once(' ')
-        .expect("the effect has several words");
-    fault_step(
-        subject,
-        effect,
-        &format!("{preposition} {{pattern}} of {{target}}"),
-    )
-}
-
-/// Returns the argument parser for a step created by [`definition`]. `effect` builds the effect
-/// from the step's extra parameter, such as a signal or a duration.
-fn at_call<Param>(
-    side: Option<Side>,
-    effect: fn(Param) -> Effect,
-) -> impl Fn(&Manifest, ProcessRef, Param, String, MessageFilter, Frequency) -> Result<Fault, StepError>
-+ Clone {
-    move |manifest, ProcessRef { role, instance }, param, call, target, frequency| {
-        let effect = effect(param);
-        let pattern = parse_pattern(manifest, &call[1..call.len() - 1])?;
-        check(manifest, &pattern, &effect)?;
-        let side = side.or(effect.side()).unwrap_or(Side::Before);
-        let point = Point::Call {
-            role,
-            instance,
-            side,
-            pattern,
-        };
-        Ok(frequency.fault(effect, point, target))
-    }
-}
 
 /// Parses a call pattern, and checks that some dependency can receive such a call.
 pub(super) fn parse_pattern(manifest: &Manifest, text: &str) -> Result<CallPattern, StepError> {
@@ -131,9 +31,7 @@ pub(super) fn watched_stages(
     table: Option<&Table>,
 ) -> Vec<StageName> {
     // A fault in a process matches its calls by itself.
-    if expression.contains("{pattern}")
-        || expression.contains("{process}") && expression.contains(AT_STAGE)
-    {
+    if expression.contains("{side}") {
         return Vec::new();
     }
     let names = arguments.values().iter().filter_map(|value| match value {
