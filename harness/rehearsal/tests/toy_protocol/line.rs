@@ -1,5 +1,15 @@
-//! Implements a toy protocol. Each request is one line, either `STORE <id>` or `PING`. Each reply
-//! is either `OK` or `ERR <code>`.
+//! Implements a toy protocol. Each request and each reply is one line.
+//!
+//! | Request | Effect |
+//! |---|---|
+//! | `PING` | None. |
+//! | `STORE <id>` | Stores an ID. |
+//! | `PUT <body>...` | Appends messages to the only queue. |
+//! | `TAKE` | Delivers every waiting message. |
+//! | `ACK <receipt>...` | Deletes the messages of these deliveries. |
+//!
+//! A reply is `ERR <code>`, or `OK` followed by `<receipt>=<body>` for each affected message. A receipt
+//! is the number of a message, a dot, and the number of its delivery.
 
 use std::io;
 use std::sync::Arc;
@@ -10,19 +20,40 @@ use rehearsal_core::call::Extent;
 use rehearsal_core::call::Payload;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
-use rehearsal_manifest::protocol::{ManifestSyntax, Protocol, ProtocolTerms};
+use rehearsal_manifest::protocol::{
+    Config, ManifestSyntax, Protocol, ProtocolTerms, QueueOperation, ReceiveMode,
+};
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
-    CallContext, Correlate, IdCandidate, ProtocolRequest, ProtocolResponse, Subject,
+    CallContext, Correlate, IdCandidate, Item, ProtocolRequest, ProtocolResponse, QueueEffect,
+    Subject,
 };
-use rehearsal_proxy::dependency::ProtocolRuntime;
+use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
 use rehearsal_proxy::intercept::{
     Call, ConnectionContext, Proxy, ProxyContext, ProxyEvent, Reply, ReplyAction, Request,
     RequestAction,
 };
 use rehearsal_proxy::tls::Stream;
 
+use crate::broker::BrokerProvider;
+
+const QUEUE: &str = "lines";
+
 pub(crate) struct Line;
+
+/// Every dependency has the same queue.
+#[derive(Debug)]
+struct OneQueue(String);
+
+impl Config for OneQueue {
+    fn queues(&self) -> Vec<&String> {
+        vec![&self.0]
+    }
+
+    fn has_visibility(&self, _: &str) -> bool {
+        true
+    }
+}
 
 impl Protocol for Line {
     fn key(&self) -> &'static str {
@@ -45,11 +76,31 @@ impl Protocol for Line {
     }
 
     fn syntax(&self) -> ManifestSyntax {
-        ManifestSyntax::new(&["line"], "line://127.0.0.1:7000")
+        ManifestSyntax {
+            provide_values: &["embedded", "external"],
+            ..ManifestSyntax::new(&["line"], "line://127.0.0.1:7000")
+        }
+    }
+
+    fn fixed_config(&self) -> Arc<dyn Config> {
+        Arc::new(OneQueue(QUEUE.to_owned()))
+    }
+
+    fn receive_mode(&self) -> Option<ReceiveMode> {
+        Some(ReceiveMode::Polled)
+    }
+
+    fn queue_operation(&self, action: &str) -> Option<QueueOperation> {
+        match action {
+            "PUT" => Some(QueueOperation::Send),
+            "TAKE" => Some(QueueOperation::Receive),
+            "ACK" => Some(QueueOperation::Delete),
+            _ => None,
+        }
     }
 
     fn actions(&self) -> Vec<&'static str> {
-        vec!["STORE", "PING"]
+        vec!["STORE", "PING", "PUT", "TAKE", "ACK"]
     }
 
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
@@ -62,6 +113,10 @@ impl Protocol for Line {
 impl ProtocolRuntime for Line {
     fn protocol(&self) -> &'static dyn Protocol {
         &Line
+    }
+
+    fn provider(&self, _: &dyn Config) -> Box<dyn Provider> {
+        Box::new(BrokerProvider)
     }
 
     fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
@@ -80,11 +135,37 @@ impl ProtocolRuntime for Line {
 #[derive(Debug)]
 struct LineRequest {
     verb: String,
-    id: Option<String>,
+    arguments: Vec<String>,
 }
 
 #[derive(Debug)]
-struct LineReply(String);
+struct LineReply {
+    line: String,
+    effects: Vec<QueueEffect>,
+}
+
+impl LineReply {
+    fn parse(verb: &str, line: String) -> Self {
+        let effect = |word: &str| {
+            let (receipt, body) = word.split_once('=')?;
+            let (number, _) = receipt.split_once('.')?;
+            let item = Item {
+                queue: QUEUE.to_owned(),
+                message_id: number.to_owned(),
+                body: body.to_owned().into(),
+                fields: Vec::new(),
+                entry_id: None,
+            };
+            Some(match Line.queue_operation(verb)? {
+                QueueOperation::Send => QueueEffect::Sent(item),
+                QueueOperation::Receive => QueueEffect::Delivered(item, receipt.to_owned()),
+                QueueOperation::Delete => QueueEffect::Deleted(item, receipt.to_owned()),
+            })
+        };
+        let effects = line.split(' ').filter_map(effect).collect();
+        Self { line, effects }
+    }
+}
 
 impl ProtocolRequest for LineRequest {
     fn describe(&self) -> String {
@@ -103,7 +184,7 @@ impl ProtocolRequest for LineRequest {
     }
 
     fn searchable_texts(&self) -> Vec<Bytes> {
-        self.id.iter().cloned().map(Bytes::from).collect()
+        self.arguments.iter().cloned().map(Bytes::from).collect()
     }
 
     fn matches_filter(&self, only: &str) -> bool {
@@ -111,13 +192,24 @@ impl ProtocolRequest for LineRequest {
     }
 
     fn error_reply(&self, code: &str) -> Result<Reply, String> {
-        Ok(Reply::new(LineReply(format!("ERR {code}"))))
+        Ok(Reply::new(LineReply::parse(
+            &self.verb,
+            format!("ERR {code}"),
+        )))
     }
 }
 
 impl Correlate for LineRequest {
     fn ids(&self, _: &Manifest, _: &DependencyName) -> Vec<IdCandidate> {
-        IdCandidate::from_values(self.id.clone())
+        IdCandidate::from_values(self.arguments.clone())
+    }
+
+    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, item: &Item) -> Vec<IdCandidate> {
+        vec![IdCandidate::text(&item.body)]
+    }
+
+    fn polled_queues(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
+        Vec::from_iter((self.verb == "TAKE").then(|| (QUEUE.to_owned(), u32::MAX)))
     }
 
     fn normalize(&self, _: CallContext<'_>) -> Signature {
@@ -138,11 +230,19 @@ impl Correlate for LineRequest {
 
 impl ProtocolResponse for LineReply {
     fn describe(&self) -> String {
-        self.0.clone()
+        self.line.clone()
     }
 
     fn is_success(&self) -> bool {
-        self.0 == "OK"
+        self.line.starts_with("OK")
+    }
+
+    fn is_empty(&self) -> bool {
+        self.effects.is_empty()
+    }
+
+    fn effects(&self) -> &[QueueEffect] {
+        &self.effects
     }
 
     fn wrote(&self, request: &Request) -> bool {
@@ -162,14 +262,15 @@ async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()
     let mut reply_buffer = BytesMut::new();
     while let Some(line) = read_line(client, &mut request_buffer).await? {
         let mut words = line.split(' ').map(str::to_owned);
+        let verb = words.next().unwrap_or_default();
         let call = Arc::new(Call {
             id: interceptor.next_call_id(),
             caller: connection.proxy.caller.clone(),
             dependency: connection.proxy.dependency.clone(),
             connection: connection.id,
             request: Request::new(LineRequest {
-                verb: words.next().unwrap_or_default(),
-                id: words.next(),
+                verb: verb.clone(),
+                arguments: words.collect(),
             }),
         });
         let reply = match interceptor.before(Arc::clone(&call)).await {
@@ -181,7 +282,7 @@ async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()
                     break;
                 }
                 let reply = match read_line(&server, &mut reply_buffer).await? {
-                    Some(line) => Reply::new(LineReply(line)),
+                    Some(line) => Reply::new(LineReply::parse(&verb, line)),
                     None => Reply::Broken {
                         reason: "the server closed the connection".to_owned(),
                     },
@@ -197,7 +298,7 @@ async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()
             }
             _ => break,
         };
-        let Some(LineReply(line)) = reply.get() else {
+        let Some(LineReply { line, .. }) = reply.get() else {
             break;
         };
         write_line(client, line).await?;

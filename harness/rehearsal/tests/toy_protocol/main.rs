@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod broker;
 mod line;
 
 use std::fs;
@@ -13,8 +14,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Once};
 use std::thread;
 
+use rehearsal::explore::{Exploration, ExploreOptions, FaultKind, Shape};
 use rehearsal::internal::suite::{Machine, Suite};
 use rehearsal::test_target::{self, Target};
+use rehearsal::{Harness, Verdict};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol;
 use rehearsal_run::{Exit, Interrupt};
@@ -39,6 +42,20 @@ stages:
   stored: { process: worker, after: { dependency: store, action: STORE } }
 terminal:
   done: { stage: stored }
+"#;
+
+const QUEUE_MANIFEST: &str = r#"
+version: 1
+name: toy-queue
+dependencies:
+  broker: { protocol: line, provide: embedded, queues: { lines: {} } }
+  carrier: { protocol: http, provide: stub, routes: [{ on: POST /parcels, idempotency: { header: Idempotency-Key } }] }
+processes:
+  worker:
+    command: [python3, consumer.py, WHEN, "${broker.port}", "${carrier.url}"]
+    consumes: broker/lines
+messages:
+  submit: { queue: broker/lines, body: { id: "${message.key}" } }
 "#;
 
 fn register() {
@@ -173,4 +190,42 @@ fn detects_protocol_from_compose_image() {
         "{text}"
     );
     assert!(text.contains("address: shelf"), "{text}");
+}
+
+/// Explores a worker on the toy queue, which acknowledges its batches `early` or `late`.
+fn explore(when: &str, verdict: Verdict) -> Exploration {
+    register();
+    let directory = tempfile::tempdir().unwrap();
+    let manifest = directory.path().join("rehearsal.yaml");
+    fs::write(&manifest, QUEUE_MANIFEST.replace("WHEN", when)).unwrap();
+    fs::write(
+        directory.path().join("consumer.py"),
+        include_str!("consumer.py"),
+    )
+    .unwrap();
+    let options = ExploreOptions::new().faults([FaultKind::Kill, FaultKind::Redelivered]);
+    Harness::new(manifest).explore_expecting(verdict, &options)
+}
+
+#[test]
+fn batch_that_is_acknowledged_after_its_work_survives() {
+    let exploration = explore("late", Verdict::Passed);
+    assert!(
+        exploration.coverage().is_complete(),
+        "{}",
+        exploration.summary()
+    );
+}
+
+#[test]
+fn batch_that_is_acknowledged_before_its_work_is_lost() {
+    let exploration = explore("early", Verdict::Failed);
+    for finding in exploration.findings() {
+        assert_eq!(
+            finding.shape,
+            Some(Shape::AcknowledgedTooEarly),
+            "{}",
+            exploration.summary()
+        );
+    }
 }
