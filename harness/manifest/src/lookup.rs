@@ -36,7 +36,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{Pipeline, PipelineStep};
 
     fn member(name: &str) -> PathStep {
         PathStep::Member(name.to_owned())

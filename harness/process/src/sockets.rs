@@ -8,9 +8,8 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use nix::unistd::{Pid, Uid, getpgid};
+use nix::unistd::{Pid, Uid};
 
-use super::child::marker::Marker;
 use super::procfs;
 
 /// The kernel's `TCP_LISTEN` state.

@@ -16,8 +16,6 @@ use aws_sdk_sqs::primitives::Blob;
 use aws_sdk_sqs::types::{
     Message, MessageAttributeValue, MessageSystemAttributeName, QueueAttributeName,
 };
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
@@ -33,7 +31,6 @@ use rehearsal_proxy::dependency::{
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use rehearsal_sqs_server::{OWN_APPLICATION, admin};
 use reqwest::StatusCode;
-use serde_json::{Map, Value};
 
 use super::sdk_error::describe_error;
 use crate::proxy::{QueueNames, Signer, Undeclared, open_with_signer};

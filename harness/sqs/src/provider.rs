@@ -3,23 +3,20 @@
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use nix::unistd::Pid;
-use rehearsal_clock::Time;
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::sqs::Queue;
-use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, free_port, readiness};
-use rehearsal_proxy::dependency::server::running_pid;
+use rehearsal_process::{Child, Logs, ProcessSpec, Variables, free_port, readiness};
+use rehearsal_proxy::dependency::ServerProcess;
 use rehearsal_proxy::dependency::{
     BuiltinImage, ClockScope, ContainerSpec, Lease, LeaseRequest, ManagedServer, ProvideError,
     Provider, Server, ServerContext,
 };
-use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
 
 use super::lease::LeasedQueues;
 

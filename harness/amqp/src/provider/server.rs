@@ -8,7 +8,6 @@ use std::ffi::{OsStr, OsString};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -16,10 +15,8 @@ use futures::future::BoxFuture;
 use nix::unistd::Pid;
 use rehearsal_process::readiness;
 use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, free_port, procfs};
-use rehearsal_proxy::dependency::server::{
-    ConnectionLog, Login, ManagedServer, Server, running_pid,
-};
-use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
+use rehearsal_proxy::dependency::ServerProcess;
+use rehearsal_proxy::dependency::server::{ConnectionLog, Login, ManagedServer, Server};
 
 use crate::proxy::{AmqpCredentials, BrokerError};
 

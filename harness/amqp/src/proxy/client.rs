@@ -6,8 +6,7 @@ use std::net::SocketAddr;
 
 use bytes::BytesMut;
 use futures::FutureExt;
-use rehearsal_process::readiness::NotReady;
-use rehearsal_process::{RegistryError, StartError};
+use rehearsal_process::RegistryError;
 use rehearsal_proxy::dependency::LaunchError;
 use rehearsal_proxy::intercept::socket::BufferedSocket;
 use tokio::net::TcpStream;

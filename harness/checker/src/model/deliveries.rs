@@ -197,7 +197,7 @@ impl Deliveries {
                 self.end_delivery(receipt, at, EndCause::Deleted { call, by });
             }
             Event::Released { call, receipt, .. } => {
-                self.end_delivery(receipt, at, EndCause::Released { call: *call })
+                self.end_delivery(receipt, at, EndCause::Released { call: *call });
             }
             Event::VisibilityChanged { receipt, .. } => self.mark_visibility_changed(receipt),
             Event::Expired { receipt, .. } => self.end_delivery(receipt, at, EndCause::Expired),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use rehearsal_core::ids::{DependencyName, Incarnation, MessageName};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::built_in_totals::DEAD_LETTERS;
-use rehearsal_manifest::protocol::sqs::SqsConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::check::{Evidence, Ledger, SubscriberAccount};

@@ -19,7 +19,7 @@ use rehearsal_proxy::dependency::{
     Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
     SqlDatabase, StoredWork,
 };
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::external_requests::ExternalRequests;
 use super::network::{Member, NetworkError, Redirects};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use rehearsal_clock::Time;
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
 use rehearsal_manifest::{Command, Manifest, Process};
-use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
+use rehearsal_process::{Logs, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
 use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext};

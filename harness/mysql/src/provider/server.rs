@@ -3,19 +3,17 @@
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
 use futures::future::BoxFuture;
 use nix::unistd::{Pid, Uid};
 use rehearsal_core::redact::redactor;
-use rehearsal_process::readiness::{Condition, max_timeout, wait_until_ready};
+use rehearsal_process::readiness::Condition;
 use rehearsal_process::{
     Child, Logs, Package, ProcessSpec, Registry, Signal, Variables, default_base, free_port,
 };
-use rehearsal_proxy::dependency::server::running_pid;
-use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
+use rehearsal_proxy::dependency::ServerProcess;
 use rehearsal_proxy::dependency::{Login, ManagedServer, Server, ServerContext};
 
 use crate::client::{Client, POLL_INTERVAL};

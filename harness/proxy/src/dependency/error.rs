@@ -3,9 +3,7 @@
 use std::net::SocketAddr;
 
 use rehearsal_core::ids::DependencyName;
-use rehearsal_process::StartError;
 use rehearsal_process::container::EngineError;
-use rehearsal_process::readiness::NotReady;
 
 use super::process::LaunchError;
 use crate::tls::Remote;

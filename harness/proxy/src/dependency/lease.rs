@@ -10,7 +10,6 @@ use futures::future::BoxFuture;
 use rehearsal_clock::Obstacle;
 use rehearsal_core::ids::{CallId, DependencyName};
 use rehearsal_core::state::Store;
-use serde_json::{Map, Value};
 
 use super::runtime::ProtocolRuntime;
 use super::server::{ConnectionLog, Server};

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -12,13 +11,8 @@ use nix::unistd::Pid;
 use rehearsal_clock::Time;
 use rehearsal_core::redact::redactor;
 use rehearsal_process::readiness;
-use rehearsal_process::readiness::NotReady;
-use rehearsal_process::{
-    Child, Logs, ProcessSpec, Registry, RegistryError, StartError, Variables, free_port,
-};
-use rehearsal_proxy::dependency::server::{
-    ConnectionLog, Login, ManagedServer, Server, running_pid,
-};
+use rehearsal_process::{Child, Logs, ProcessSpec, Registry, RegistryError, Variables, free_port};
+use rehearsal_proxy::dependency::server::{ConnectionLog, Login, ManagedServer, Server};
 use rehearsal_proxy::dependency::{LaunchError, ServerProcess};
 
 /// The server programs, in order of preference.

@@ -1,20 +1,13 @@
 //! Reads and checks the call patterns that a step can have in place of a stage.
 
-use std::sync::Arc;
-
-use rehearsal_core::call::Side;
 use rehearsal_core::ids::StageName;
-use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_engine::fault::{Effect, Fault, Point};
-use rehearsal_gherkin::{
-    Arguments, ProcessRef, ScenarioIssue, StepDefinition, StepError, StepIssue, Table, Value,
-};
+use rehearsal_engine::fault::Effect;
+use rehearsal_gherkin::{Arguments, ScenarioIssue, StepError, StepIssue, Table, Value};
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::{Manifest, nearest};
 
+use super::StepResult;
 use super::fault::check_code;
-use super::parameters::Frequency;
-use super::{Step, StepResult};
 
 /// Parses a call pattern, and checks that some dependency can receive such a call.
 pub(super) fn parse_pattern(manifest: &Manifest, text: &str) -> Result<CallPattern, StepError> {

@@ -225,11 +225,15 @@ pub(super) fn recoveries() -> Vec<Step> {
     ]
 }
 
+#[track_caller]
+fn definition(subject: &str, effect: &str) -> StepDefinition {
+    fault_step(subject, effect, "{side} {stage} of {target}")
+}
+
 /// Creates a fault step that can be written with `{times}` after the location, with `{times}` before
 /// the location, or without `{times}`. The form with a comma accepts `, if reached` without a count.
 #[track_caller]
-fn definition(subject: &str, effect: &str) -> StepDefinition {
-    let location = "{side} {stage} of {target}";
+pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
     let main = format!("{subject} {effect} {location} {{times}}");
     let aliases = [
         format!("{subject} {effect} {{times}} {location}"),

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use clap::Args;
 use rehearsal_gherkin::RunInfo;
 use rehearsal_init::record::{
     ObservedRun, RecordError, Recording, Round, SaveError, record_round, table,
@@ -15,9 +14,7 @@ use rehearsal_run::Exit;
 
 use super::InitArguments;
 use crate::cli::options::SystemArguments;
-use crate::cli::{
-    Application, CommandError, Console, ManifestArgument, VerboseArgument, with_environment,
-};
+use crate::cli::{Application, CommandError, Console, ManifestArgument, with_environment};
 
 /// `can_submit` is false if `messages.submit` is only a stand-in.
 pub(super) fn record(

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::{Delivery, KnownDelivery};
-use rehearsal_manifest::lookup;
-use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, MessageContent, QueueMessage};
+use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, QueueMessage};
 use rehearsal_proxy::intercept::Call;
 
 use super::message_tracker::MessageTracker;

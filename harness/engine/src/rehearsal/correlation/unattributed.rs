@@ -6,10 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::lookup;
 use rehearsal_manifest::{CorrelationRule, Dependency, Manifest, Selector};
 use rehearsal_proxy::call::{Attribute, IdCandidate, MessageContent, Request};
-use serde_json::Value;
 
 use super::aliases::identified_messages;
 use super::search;
