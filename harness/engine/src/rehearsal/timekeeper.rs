@@ -35,6 +35,8 @@ const MAX_REAL_TIME: Duration = Duration::from_mins(10);
 const SLEEP_PROOF: Duration = Duration::from_secs(30);
 /// That work gets this multiple of [`WaitOptions::max_stall`], because the machine may be busy.
 const LATE_WORK_PATIENCE: u32 = 6;
+/// A loop without a pause makes this many calls during a stall, even on a busy machine.
+const BUSY_LOOP_CALLS: usize = 100;
 /// A start takes real time, so a crash loop would need minutes to reach the horizon.
 const MAX_RESTARTS: usize = 12;
 
@@ -346,9 +348,15 @@ impl LongWait<'_> {
         self.course.has_leaped()
     }
 
-    /// Returns whether the wait was cut short during work that a timer has started.
+    /// Returns whether the wait was cut short although the system may only have needed more time.
     pub fn has_interrupted_work(&self) -> bool {
-        self.has_stalled && self.clock.skipped() >= self.skipped_before + SLEEP_PROOF
+        let seen = self.keeper.state().seen;
+        let calls = self.keeper.coordinator.call_survey().answered(seen).len();
+        self.has_stalled
+            && !is_busy_loop(
+                self.clock.skipped().saturating_sub(self.skipped_before),
+                calls,
+            )
     }
 
     /// Returns the periodic writes that a leap has left out. Each may have renewed a lease.
@@ -487,6 +495,13 @@ impl System for LongWait<'_> {
     }
 }
 
+/// Returns whether a wait has stalled in a loop that retries without a pause. It has `skipped` this much,
+/// and the system has made `calls` since the last step. Any other stall can come from a busy machine, on
+/// which the many threads of a server such as MySQL are never all asleep.
+fn is_busy_loop(skipped: Duration, calls: usize) -> bool {
+    skipped < SLEEP_PROOF && calls >= BUSY_LOOP_CALLS
+}
+
 /// Returns for how long a system may stay busy in a wait that has `skipped` this much so far.
 fn patience(max_stall: Duration, skipped: Duration) -> Duration {
     if skipped >= SLEEP_PROOF {
@@ -519,5 +534,12 @@ mod tests {
             patience(limit, Duration::from_mins(1)),
             Duration::from_mins(2)
         );
+    }
+
+    #[test]
+    fn only_a_stall_with_many_calls_and_no_sleep_is_a_busy_loop() {
+        assert!(is_busy_loop(Duration::ZERO, 5000));
+        assert!(!is_busy_loop(Duration::ZERO, 6));
+        assert!(!is_busy_loop(Duration::from_mins(5), 5000));
     }
 }
