@@ -209,7 +209,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
         if example.test.fault.dooms_job() && self.window.key.kind != Mark::Duplicated {
             return None;
         }
-        if self.window.key.kind == Mark::Duplicated {
+        // If the job is stuck, a count that is too high is a symptom, such as that of its attempts.
+        if self.window.key.kind == Mark::Duplicated && example.mark != Mark::Stuck {
             return Some((Shape::NotIdempotent, self.repeated_write()?));
         }
         // Any other damage from two deliveries at once has too many possible causes.
