@@ -324,7 +324,11 @@ pub(crate) fn pattern<'f>(
         return Some((Shape::StaleArgument, read));
     }
     let same_read = last(&|call| is_read(call) && call.writes(difference));
-    let read = same_read.or_else(|| last_read(flow, point))?;
+    // The last read is often of a table that never changes, such as a price list.
+    let outdated_read = || last(&|call| is_read(call) && conflict(call, held));
+    let read = same_read
+        .or_else(outdated_read)
+        .or_else(|| last_read(flow, point))?;
     let shape = match difference.kind {
         DifferenceKind::Changed if difference.direction() == Direction::TooMuch => {
             Shape::CheckThenAct

@@ -282,8 +282,14 @@ impl<'a, 'w> Suspects<'a, 'w> {
             CallKind::Lock => own.any(|difference| difference.kind == DifferenceKind::Unexpected),
             // A status such as `sending` is neither the first nor the last value of its column.
             CallKind::Write => own.any(|difference| {
+                // A new row that the very next write completes guards no work.
+                let completions = usize::from(opening.call.to_string().contains("insert "));
                 has_intermediate_status(difference)
-                    && self.rest.iter().any(|later| later.writes(difference))
+                    && self
+                        .rest
+                        .iter()
+                        .skip(completions)
+                        .any(|later| later.writes(difference))
             }),
             _ => false,
         };
@@ -342,7 +348,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
         let closing = self
             .closing
             .filter(|closing| !self.is_made_as_usual(closing))?;
-        let shape = if self.are_writes_to_one_store(opening) {
+        let shape = if self.are_writes_to_one_store(opening) && !self.has_lost_own_request() {
             Shape::TwoWrites
         } else if closing.kind == CallKind::Enqueue && !is_polling {
             Shape::CommitWithoutEnqueue
@@ -370,6 +376,17 @@ impl<'a, 'w> Suspects<'a, 'w> {
             && !acknowledgements.any(|call| self.is_repeated(call));
         (last.kind != CallKind::Receive || is_unrecorded && self.done.last() == Some(&last))
             .then_some(last)
+    }
+
+    /// Returns whether a later request of the process is missing, which no transaction would prevent.
+    fn has_lost_own_request(&self) -> bool {
+        self.window.example().differences.iter().any(|difference| {
+            difference.kind == DifferenceKind::Missing
+                && self
+                    .rest
+                    .iter()
+                    .any(|call| call.kind.is_request() && call.writes(difference))
+        })
     }
 
     /// Returns whether one transaction could hold `opening` and the call that closes the window.
@@ -653,5 +670,37 @@ mod tests {
         );
         flow.calls[1].is_awaited = false;
         assert_eq!(diagnose(&flow, lost), " (application)");
+    }
+
+    #[test]
+    fn a_transaction_does_not_save_a_lost_request() {
+        let calls = flow("select, update b, insert c, POST /a");
+        let lost = failed(after(Kill, "update b"), &[(Missing, "partner/a")]);
+        assert_eq!(
+            diagnose(&calls, lost),
+            "marked-too-early update b (application)"
+        );
+    }
+
+    #[test]
+    fn a_new_row_that_lacks_its_next_update_is_not_a_claim() {
+        let calls = flow("receive, insert z, update z, ack");
+        let mut incomplete = failed(after(Kill, "insert z"), &[]);
+        incomplete.mark = Mark::WrongState;
+        incomplete.differences.push(status("z", ""));
+        assert_eq!(
+            diagnose(&calls, incomplete),
+            "two-writes insert z (application)"
+        );
+    }
+
+    #[test]
+    fn the_count_of_a_stuck_job_is_not_its_cause() {
+        let mut stuck = failed(after(Kill, "insert a"), &[(Duplicate, "a")]);
+        stuck.mark = Mark::Stuck;
+        assert_eq!(
+            diagnose(&flow("receive, insert a, ack"), stuck),
+            " (application)"
+        );
     }
 }
