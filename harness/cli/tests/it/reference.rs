@@ -152,7 +152,14 @@ fn built_in_steps() -> Vec<Step> {
 #[test]
 fn steps_page_is_up_to_date() {
     let mut groups: IndexMap<String, String> = IndexMap::new();
-    for step in built_in_steps() {
+    for mut step in built_in_steps() {
+        // The page's section on notation describes these forms once.
+        let without_times = |text: &str| text.replace(", {times}", "").replace(" {times}", "");
+        step.aliases.retain(|alias| {
+            without_times(alias) != without_times(&step.expression)
+                && !alias.contains("{once_or_twice}")
+                && !alias.contains("{times_word}")
+        });
         let text = groups.entry(step.group).or_default();
         writeln!(text, "\n### `{}`\n\n{}\n", step.expression, step.doc).unwrap();
         writeln!(text, "```gherkin\n{}\n```", step.example.trim_end()).unwrap();
