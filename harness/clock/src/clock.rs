@@ -199,8 +199,10 @@ impl Clock {
         if self.table.has_overflowed() {
             return Err(Obstacle::TooManyTimers);
         }
+        // An abandoned call also has a hold, but its wait is the very time that must be skipped.
         let is_held = self.holds.load(Ordering::SeqCst) > system.abandoned_holds();
         let roots = system.processes().filter(|_| !is_held);
+        // This comes after `System::processes`, which can itself block the clock.
         if let Some(obstacle) = self.obstacle.get() {
             return Err(obstacle.clone());
         }
@@ -249,6 +251,8 @@ impl Skipping<'_> {
                 self.is_confirmed = false;
                 let busy = turn.0.elapsed();
                 let cpu = clock.members().cpu.saturating_sub(turn.1);
+                // Give up the order. With `reached` at zero, `pause` wakes the remaining waits
+                // together.
                 if cpu > MAX_TURN || busy > MAX_REAL_TURN {
                     self.ring_alarm();
                     self.reached = Duration::ZERO;
@@ -262,6 +266,8 @@ impl Skipping<'_> {
                 continue;
             }
             turn = (Instant::now(), clock.members().cpu);
+            // The alarm is sent only now that its thread sleeps again. During the handler of the
+            // wake signal, it would interrupt no system call.
             if self.ring_alarm() {
                 continue;
             }
@@ -300,6 +306,7 @@ impl Skipping<'_> {
         let mut waits = table.waits(|id| members.resolve(id));
         waits.retain(|wait| {
             let is_member = members.contains(wait.process);
+            // A killed process cannot free its entries, and a full table stops the clock.
             if !is_member && cpu_time(wait.process).is_none() {
                 table.remove(wait);
             }
@@ -337,6 +344,7 @@ impl Skipping<'_> {
             Step::Leap(length) => length,
         };
         let step = step.min(max_step);
+        // Return without a step, so that `run` checks the threads again after the pause.
         if step >= LONG_STEP && !std::mem::replace(&mut self.is_confirmed, true) {
             return tokio::time::sleep(CONFIRMATION).await;
         }
@@ -344,6 +352,7 @@ impl Skipping<'_> {
         self.clock.table.advance(step);
         self.reached = now + step;
         self.has_stale_waits = true;
+        // Leftover entries keep their count. Otherwise each step would try to wake them again.
         self.wakes.retain(|_, count| *count >= MAX_WAKES);
     }
 
@@ -385,6 +394,8 @@ impl Skipping<'_> {
 
 impl Drop for Skipping<'_> {
     fn drop(&mut self) {
+        // The cleanup is here because a caller can cancel `skip` at any `await`. Threads would then
+        // keep timeouts that are too long by the skipped time.
         self.clock.table.add_skippers(-1);
         self.ring_alarm();
         if self.has_stale_waits || self.overdue().is_some() {

@@ -1,4 +1,8 @@
 //! Finds the processes of a rehearsal, and tells whether all their threads sleep.
+//!
+//! A process *follows the clock* if it has loaded the library of the `preload` crate and mapped the
+//! *table*, the shared memory in which it publishes its timed waits. The kernel does not see the
+//! clock skip, so the harness sends a *wake signal* that makes a thread compute its timeout again.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -78,6 +82,8 @@ impl Members {
     /// # Errors
     /// Fails if a sleeping process does not follow the clock whose table has this `inode`.
     pub(crate) fn are_asleep(&mut self, inode: u64) -> Result<bool, Obstacle> {
+        // The threads are read one by one, so a later one could wake an earlier one and fall asleep
+        // again. Only equal CPU times before and after the loop rule that out.
         if self.have_run() {
             return Ok(false);
         }
@@ -87,6 +93,8 @@ impl Members {
             match process.is_asleep(*id, inode, &mut children) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
+                // An obstacle stops the clock for good, so it counts only if nothing has run
+                // meanwhile.
                 Err(error) => obstacle = Some(error),
             }
         }
@@ -94,6 +102,7 @@ impl Members {
         for child in children {
             self.processes.entry(child).or_default();
         }
+        // The loop has not read the threads of a new child yet.
         if self.processes.len() > count || self.have_run() {
             return Ok(false);
         }
@@ -211,34 +220,39 @@ impl Process {
             self.ids = local_ids(id);
             return Ok(false);
         };
+        // `R` is running or waiting for a CPU. `D` is an uninterruptible wait, usually for a disk.
         if stats.iter().any(|stat| matches!(stat.state, 'R' | 'D')) {
             return Ok(false);
         }
         if self.has_run {
             children.extend(self.threads.iter().flat_map(Thread::children));
         }
+        // The main thread can be a zombie (`Z`) while the other threads live on.
         let mut threads = self.threads.iter().zip(stats);
-        let Some((thread, main)) = threads.find(|(_, stat)| stat.state != 'Z') else {
+        let Some((thread, live_stat)) = threads.find(|(_, stat)| stat.state != 'Z') else {
             // The harness is about to restart its own child.
             return Ok(!self.is_root);
         };
-        self.is_stopped = matches!(main.state, 'T' | 't');
-        if self.follows_as.as_ref() != Some(&main.program) {
+        // `T` is stopped by a signal, and `t` by a debugger.
+        self.is_stopped = matches!(live_stat.state, 'T' | 't');
+        // `exec` can drop the library, so each new program of the process is checked.
+        if self.follows_as.as_ref() != Some(&live_stat.program) {
+            // This sends nothing. It asks whether the harness would be allowed to wake the process.
             if kill(Pid::from_raw(id), None) == Err(Errno::EPERM) {
-                return Err(Obstacle::OtherUser(main.program.name));
+                return Err(Obstacle::OtherUser(live_stat.program.name));
             }
             // Go programs that use C load the library in vain.
             if is_go(id) {
-                return Err(Obstacle::Go(main.program.name));
+                return Err(Obstacle::Go(live_stat.program.name));
             }
             if !follows_clock(thread.id(), inode) {
                 // It may have woken since its state was read, to exit or to load another program.
-                if thread.stat().as_ref() != Some(&main) {
+                if thread.stat().as_ref() != Some(&live_stat) {
                     return Ok(false);
                 }
-                return Err(Obstacle::NotLoaded(main.program.name));
+                return Err(Obstacle::NotLoaded(live_stat.program.name));
             }
-            self.follows_as = Some(main.program);
+            self.follows_as = Some(live_stat.program);
         }
         Ok(true)
     }
@@ -284,6 +298,7 @@ fn innermost_id(status: &str) -> Option<i32> {
 /// Returns whether the process of `thread` has joined the table with this `inode`.
 fn follows_clock(thread: i32, inode: u64) -> bool {
     let inode = inode.to_string();
+    // The fifth column of `maps` is the inode of the mapped file.
     let is_table = |line: &str| line.split_ascii_whitespace().nth(4) == Some(&inode);
     let has_table = match fs::read(format!("/proc/{thread}/maps")) {
         // `rw-s` marks the few mappings that are shared.

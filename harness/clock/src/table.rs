@@ -136,6 +136,7 @@ impl Table {
     }
 
     pub(crate) fn add_skippers(&self, count: i64) {
+        // The library stretches very short, repeated waits only while this count is not zero.
         self.layout().skippers.fetch_add(count, SeqCst);
     }
 
@@ -161,6 +162,7 @@ impl Table {
     /// Returns the processes that have joined after the first `known`, and updates that count.
     pub(crate) fn arrivals(&self, known: &mut usize) -> Vec<Id> {
         let arrived: usize = number(&self.layout().arrived);
+        // The ring has overwritten any older arrivals.
         let new = (*known).max(arrived.saturating_sub(CAPACITY))..arrived;
         *known = arrived;
         new.map(|index| Id::parse(self.layout().arrivals[index % CAPACITY].load(SeqCst)))
@@ -192,6 +194,8 @@ impl Table {
     pub(crate) fn remove(&self, wait: &Wait) {
         let [thread, _, deadline, ..] = &self.layout().waits[wait.index];
         if thread.load(SeqCst) == wait.owner {
+            // The deadline is cleared first, because another thread can claim the entry as soon as
+            // `thread` is zero.
             deadline.store(0, SeqCst);
             thread.store(0, SeqCst);
         }
