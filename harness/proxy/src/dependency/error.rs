@@ -17,6 +17,7 @@ pub enum ProvideError {
         dependency: DependencyName,
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// The container engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// No database could be reserved on an external Redis server.

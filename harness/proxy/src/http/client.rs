@@ -121,6 +121,8 @@ impl Client {
         max_buffered: usize,
     ) -> Result<(RequestMessage, Option<BodyDecoder>), ReadError> {
         let head: RequestHead = reader.read_request_head().await?;
+        // The proxy answers in place of the dependency, which must see nothing of the call before
+        // the interceptor has decided.
         if head.expects_continue() && reader.is_body_pending(&head) {
             // If the client has disconnected, the next read reports it.
             let _ = writer
@@ -190,6 +192,7 @@ impl Client {
         body: Bytes,
         is_chunked: bool,
     ) -> bool {
+        // An empty chunk would end the body.
         let first = if is_chunked && !body.is_empty() {
             chunked::encode_chunk(&body)
         } else {

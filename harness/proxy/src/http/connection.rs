@@ -162,6 +162,7 @@ impl<D: Dialect> Connection<D> {
             if let Break(end) = exchanged.await {
                 return end;
             }
+            // The unread part of the body would be parsed as the next request.
             if rest.is_some() {
                 return ConnectionEnd::with_close(
                     "the reply arrived before the request was complete",
@@ -225,6 +226,7 @@ impl<D: Dialect> Connection<D> {
             }
         }
 
+        // This comes after the decision, because a fault can change the body that is signed.
         let tls_request = self.prepare_for_tls(request);
         let request = tls_request.as_ref().unwrap_or(request);
         if forward_twice {
@@ -304,6 +306,8 @@ impl<D: Dialect> Connection<D> {
         }
         let is_head = request.method == "HEAD";
         if client_closed || (self.gate().is_closed() && extent != Extent::Full) {
+            // The dependency may have acted on the call, so the history needs its reply even though
+            // the client will not get it.
             if extent != Extent::Nothing {
                 let reply = upstream
                     .read_reply(None, is_head, self.reply_buffering(), || {})
@@ -453,6 +457,7 @@ impl<D: Dialect> Connection<D> {
     ) -> bool {
         let is_incomplete = matches!(reply, Ok((_, Some(_))));
         if is_incomplete {
+            // The unread part of the reply would be parsed as the next reply.
             upstream.abandon();
         }
         is_incomplete
@@ -504,6 +509,7 @@ impl<D: Dialect> Connection<D> {
         let is_chunked = decoder.length().is_none();
         let prefix = request.body.clone();
         let mut digest = BodyDigest::new(&prefix);
+        // An empty chunk would end the body.
         let first = if is_chunked && !prefix.is_empty() {
             chunked::encode_chunk(&prefix)
         } else {
@@ -532,6 +538,7 @@ impl<D: Dialect> Connection<D> {
             is_complete = piece.is_none();
             let next = upstream.forward_piece(self.gate(), client, piece.as_ref(), is_chunked);
             forwarded = next.await;
+            // The extent is that of one piece, but the dependency already has the head.
             if forwarded.extent != Extent::Full {
                 forwarded.extent = Extent::Partial;
             }
@@ -564,6 +571,7 @@ impl<D: Dialect> Connection<D> {
         let framing = match (rest.length(), request.version) {
             (Some(length), _) => StreamFraming::Length(length),
             (None, Version::Http11) => StreamFraming::Chunked,
+            // HTTP/1.0 has no chunked encoding.
             (None, Version::Http10) => StreamFraming::UntilClose,
         };
         let is_chunked = framing == StreamFraming::Chunked;

@@ -341,6 +341,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             if is_complete {
                 return Ok(BodyPrefix::complete(rest.take_decoded()));
             }
+            // A body that is known to exceed the limit is streamed anyway, so only its start is
+            // buffered.
             if rest.len() > max_buffered
                 || (rest.is_longer_than(max_buffered)
                     && rest.len() >= max_buffered.min(STREAM_READ_SIZE))
@@ -407,6 +409,7 @@ fn buffer_timeout(headers: &Headers) -> Duration {
 
 /// Rejects TLS and HTTP/2 as soon as the first bytes identify them.
 fn reject_other_protocols(buffer: &[u8]) -> Result<(), MalformedHttp> {
+    // 0x16 is the record type of a TLS handshake.
     if buffer.first() == Some(&0x16) {
         return Err(MalformedHttp::Tls);
     }

@@ -311,6 +311,7 @@ impl Link {
             // then block until the reply is consumed.
             let reading = async {
                 while reader.buffered() < read_ahead && reader.fill().await.is_ok() {}
+                // The end of the reading must not cancel the write.
                 std::future::pending::<()>().await;
             };
             tokio::select! {

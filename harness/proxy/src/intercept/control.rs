@@ -67,6 +67,8 @@ impl ListenerControl {
     /// close.
     pub fn reset_connections(&self) {
         for tokens in self.connections().values() {
+            // `closing` wakes the connection's task, which then reads `reset`. So `reset` comes
+            // first.
             tokens.reset.cancel();
             tokens.closing.cancel();
         }

@@ -43,9 +43,11 @@ impl Gate {
     /// Creates a child gate for one connection. The child closes when this gate closes, and can
     /// also be closed on its own.
     pub(super) fn child(&self) -> Arc<Self> {
+        // `close_now` holds this lock too, so a new child either starts closed or is in its list.
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
         let child = Arc::new(Self {
             closed: watch::Sender::new(self.is_closed()),
+            // The count is shared, so that `close` on the parent waits for the child's writes.
             active: self.active.clone(),
             children: Mutex::default(),
         });
@@ -123,6 +125,7 @@ struct ActiveWrite<'a>(&'a watch::Sender<usize>);
 
 impl<'a> ActiveWrite<'a> {
     fn new(count: &'a watch::Sender<usize>) -> Self {
+        // `close` waits only for zero, so an increase needs to wake no task.
         count.send_if_modified(|count| {
             *count += 1;
             false

@@ -255,6 +255,8 @@ impl Proxy {
             connections: proxy.connections.clone(),
         };
         let accepting = proxy.accepting.clone();
+        // The loop is tracked like a connection, so that `drain` cannot return while it may still
+        // accept one.
         proxy.connections.spawn(async move {
             tokio::select! {
                 biased;
@@ -317,6 +319,7 @@ where
 {
     async fn run(self, mut listener: TcpListener) {
         loop {
+            // The request is polled first, so that a stream of new clients cannot delay an outage.
             tokio::select! {
                 biased;
                 () = self.control.wait_for_request(true) => {
@@ -357,6 +360,7 @@ where
         let id = context
             .interceptor
             .on_connect(&context.caller, &context.dependency);
+        // Each connection has its own gate, because a fault can kill a single child of a process.
         let gate = context.gate.child();
         let mut client = Stream::from(client);
         let mut ports = (0, 0);
@@ -399,6 +403,7 @@ where
 /// Binds a port without listening on it.
 fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
+    // The connections that the old listener has accepted still use this port.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)

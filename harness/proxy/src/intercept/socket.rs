@@ -40,6 +40,7 @@ impl BufferedSocket {
     pub async fn wait_closed(&mut self, limit: usize) -> String {
         loop {
             if self.buffer.len() >= limit || self.close_reason.is_some() {
+                // Callers race this against other work, and would take a return for a disconnect.
                 std::future::pending::<()>().await;
             }
             match self.fill().await {
@@ -78,6 +79,7 @@ pub fn close_reason(read: io::Result<usize>) -> Option<String> {
 /// The reason that forwarding stopped early.
 #[derive(Debug)]
 pub enum Interrupted {
+    /// The client's process is about to be killed, so none of its data may pass any more.
     GateClosed,
     /// The client disconnected.
     Client(String),
@@ -99,6 +101,8 @@ pub async fn await_decision(
     let interceptor = &context.proxy.interceptor;
     let mut decision = interceptor.before(Arc::clone(call));
     let interrupted = loop {
+        // The decision is polled first, so that a call that is not held goes through even if its
+        // client has closed the connection right after sending it.
         tokio::select! {
             biased;
             decision = &mut decision => return Ok(decision),
@@ -173,6 +177,8 @@ pub async fn forward(
     tokio::pin!(forwarding);
     let mut reading = true;
     loop {
+        // The write is polled first, so that a disconnect cannot cut off a write that needs no
+        // waiting.
         tokio::select! {
             biased;
             written = &mut forwarding => return match written {

@@ -1,4 +1,8 @@
 //! Serves one SMTP connection (RFC 5321).
+//!
+//! The proxy itself acts as the mail server. Only a complete mail is a call, which goes to an HTTP
+//! stub that records it. The *gate* closes just before the client's process is killed, and the
+//! connection then falls silent.
 
 use std::io;
 use std::sync::Arc;
@@ -129,6 +133,7 @@ impl Connection {
 
     async fn start_tls(&mut self, authority: &Authority) -> Result<(), End> {
         self.respond("220 Ready for TLS").await?;
+        // Bytes that arrived unencrypted must not pass for commands of the TLS session.
         self.client.buffer.clear();
         self.accept_tls(authority).await
     }
@@ -155,6 +160,7 @@ impl Connection {
         } else {
             &["334 "]
         };
+        // A client can send its first answer along with `AUTH`, which saves that prompt.
         for prompt in prompts.iter().skip(words.count()) {
             self.respond(prompt).await?;
             self.read_line().await?;
@@ -172,7 +178,10 @@ impl Connection {
             if line == b".\r\n"[..] {
                 break;
             }
+            // An oversized mail is still read to its end. Its lines would otherwise pass for
+            // commands.
             if data.len() <= MAX_MAIL_LEN {
+                // The client doubles a leading dot, so that no line of the mail looks like its end.
                 data.extend_from_slice(line.strip_prefix(b".").unwrap_or(&line));
             }
         }
@@ -181,6 +190,7 @@ impl Connection {
             return self.respond("552 the mail is larger than 32 MiB").await;
         }
         let proxy = &self.context.proxy;
+        // A killed process can leave a mail in its socket buffer, which does not count as a call.
         if proxy.gate.is_closed() {
             return Err(Interrupted::GateClosed.into());
         }
@@ -227,6 +237,8 @@ impl Connection {
                 reason: format!("the stub did not accept the mail: {error}"),
             },
         };
+        // A delayed mail is forwarded even if its client has left. `await_reply_decision` would
+        // report its reply as deliverable.
         let is_deliverable = !proxy.gate.is_closed() && self.client.close_reason.is_none();
         let recorded = Arc::new(reply.clone());
         let decision = proxy
@@ -272,6 +284,7 @@ impl Connection {
         }
         let mut response = BytesMut::new();
         while stub.read(&mut response).await? > 0 {}
+        // The route from `stub_routes` uses SMTP's code for success as its HTTP status.
         if response.starts_with(b"HTTP/1.1 250") {
             return Ok(true);
         }
