@@ -164,6 +164,8 @@ impl Client {
     /// Fails if the process that accepts submissions is not running.
     pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
         self.set_up().await?;
+        // A job can make calls before its ID is returned. The coordinator needs to know by then
+        // which submissions are open.
         self.coordinator.messages().record_submitting(message);
         let submission = self.try_submit(message).await;
         match &submission {

@@ -1,5 +1,10 @@
 //! Runs operator commands and the `submit` command. Each command has its own proxies, so its calls
 //! appear in the history.
+//!
+//! To the coordinator, each run of a command is a new *incarnation* (one start of a process) of the
+//! role `operator`. Its *wiring* is its proxies and placeholder values, and its *placement* is the
+//! host or container in which it runs. No supervisor restarts it, so this module records its start
+//! and exit.
 
 use std::fs;
 use std::path::PathBuf;
@@ -137,6 +142,7 @@ impl Commands {
         let member = wiring.member(&*placement);
         let attached = self.dependencies.attach(&member, &mut spec, settings);
         let settings = attached.map_err(ProcessError::from)?;
+        // Register before the start, because the calls of an unregistered process are dropped.
         self.coordinator
             .processes()
             .register(incarnation, &wiring.gate);
@@ -154,18 +160,23 @@ impl Commands {
             Ok(outcome) => outcome,
             Err(_) => child.kill().await,
         };
+        // Requests can still arrive from the socket buffers. None may be forwarded once the exit is
+        // in the history.
         wiring.gate.close().await;
         self.coordinator.outages().detach(incarnation);
         let code = match outcome {
             ExitOutcome::Code(code) => Some(code),
             ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
         };
+        // A command is meant to exit. Without a cause, its exit would count as unexpected.
         self.coordinator.processes().record_exited(
             incarnation,
             code,
             None,
             Some(ExitCause::Requested),
         );
+        // A dependency may still be answering a call. Its reply must be in the history before the
+        // scenario continues.
         wiring.drain().await;
         self.coordinator.processes().record_drained(incarnation);
         Ok((outcome, code))

@@ -115,6 +115,8 @@ impl IdleWaiter {
         let mut released = BTreeSet::new();
         let mut settling = SettleTimer::new(self.manifest.settle, effect, started);
         loop {
+            // This comes before the checks, so that an entry that arrives during them ends the next
+            // wait.
             watch.mark_unchanged();
             let latest_effect = last_effect();
             if latest_effect > effect {
@@ -166,6 +168,8 @@ impl IdleWaiter {
                 continue;
             }
             tracing::trace!(reasons = reasons.len(), "not idle yet");
+            // Without a reason, the history has only changed during the check, so the check is
+            // repeated.
             if timed_out && !reasons.is_empty() {
                 log_timeout(&reasons);
                 let starting = start.map(|seq| ProgressStatus::Progressing { seq });
@@ -183,6 +187,7 @@ impl IdleWaiter {
             tokio::select! {
                 _ = watch.changed() => {}
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
+                // A deadline in the past would end this wait at once in every round.
                 () = tokio::time::sleep_until(deadline), if !timed_out => {}
             }
         }

@@ -254,6 +254,7 @@ impl Rehearsal {
         };
         let mut rehearsal = Self::assemble(resources, plan, injector, forwarders);
         if let Err(error) = rehearsal.begin(plan).await {
+            // `explain` reads the refusals, which are complete only after `end`.
             rehearsal.end().await;
             return Err(rehearsal.explain(error));
         }
@@ -315,6 +316,8 @@ impl Rehearsal {
 
     /// Applies the plan and starts the processes.
     async fn begin(&mut self, plan: &Plan) -> Result<(), RehearsalError> {
+        // The servers come before the faults, because an outage can suspend or kill only a known
+        // one.
         for (name, provided) in &self.dependencies.provided {
             if let Some(server) = provided.dedicated.clone() {
                 self.coordinator.outages().add_server(name.clone(), server);
@@ -369,6 +372,8 @@ impl Rehearsal {
                 .faults()
                 .watch(stage.clone(), pattern.clone());
         }
+        // Faults come after the messages, because arming one counts them. They come before the
+        // processes, so that they also apply to the calls at startup.
         for fault in plan.faults() {
             self.inject(fault.clone()).await;
         }
@@ -584,6 +589,7 @@ impl Rehearsal {
     pub async fn end(&mut self) {
         self.coordinator.call_survey().report_untriggered_faults();
         self.coordinator.faults().disarm_all();
+        // The cleanup of a process waits until every server is up, so the outages must end first.
         self.coordinator.faults().end_outages(None).await;
 
         self.processes.shut_down().await;
@@ -596,6 +602,8 @@ impl Rehearsal {
         }
         self.coordinator.messages().report_uncorrelated_traffic();
         self.coordinator.messages().report_unresolved_faults();
+        // The audit comes after the shutdown, so that it sees every connection. It needs the
+        // leases, so it comes before their release.
         self.audit.record_bypasses().await;
         self.audit.record_undeclared_queues();
         let mismatches = self.preset_mismatches().into_iter();
@@ -995,6 +1003,7 @@ impl Rehearsal {
             return Ok(Err(not_idle));
         }
         let snapshot = self.accounting.take_snapshot().await?;
+        // The position is read last, because the snapshot's own entries would count as a change.
         self.snapshot = Some((self.coordinator.history().last(), snapshot.clone()));
         Ok(Ok(snapshot))
     }

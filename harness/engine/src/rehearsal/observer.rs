@@ -216,6 +216,8 @@ impl Observer {
             });
             sent.collect()
         });
+        // This needs the coordinator's lock, whose holders append to the history. Taking it inside
+        // `read` could deadlock.
         message_ids.retain(|id| self.coordinator.messages().identifies(id, message));
         message_ids
     }

@@ -172,6 +172,8 @@ impl Processes {
         signal: Signal,
         cause: ExitCause,
     ) -> Result<String, String> {
+        // Closing the gate first drops the data that is left in the socket buffers. After any other
+        // signal, the process needs its connections to shut down.
         if signal == Signal::SIGKILL {
             self.0
                 .coordinator
@@ -198,6 +200,7 @@ impl Processes {
     pub(super) async fn stop(&self, role: &RoleName) -> Result<(), ProcessError> {
         let grace = self.process_config(role).stop_within;
         for slot in self.slots_of(role) {
+            // This comes before the signal. Otherwise the supervisor could restart the process.
             slot.should_run.send_replace(false);
             if let Some(current) = slot.handle() {
                 self.record_signal(&current.incarnation, Signal::SIGTERM, None);
@@ -336,6 +339,7 @@ impl Processes {
         locked(&self.0.slots)
             .values()
             .filter(|slot| match *slot.state.borrow() {
+                // Even without a restart, the in-flight messages have yet to be requeued.
                 SlotState::Exiting => true,
                 SlotState::Starting | SlotState::Down => *slot.should_run.borrow(),
                 SlotState::Up | SlotState::Failed(_) => false,
@@ -390,6 +394,7 @@ impl Processes {
         placement: &dyn Placement,
         incarnation: &Incarnation,
     ) -> Result<(), ProcessError> {
+        // This fails for a process on the host, before the clock is blocked or a fault is armed.
         if placement.is_host() {
             placement.partition().await?;
         }
@@ -548,6 +553,7 @@ impl Processes {
             if worked {
                 failed_starts = 0;
             } else if locked(&requested_cause).is_none() {
+                // An exit that the harness has caused is not a sign of a crash loop.
                 failed_starts += 1;
             }
             // If the scenario expects the process to exit, repeated exits are not an error. Stop
@@ -556,6 +562,8 @@ impl Processes {
             if stays_down {
                 failed_starts = 0;
             }
+            // `should_run` must change before the state. `wait_until_up` reads both, but only a new
+            // state wakes it.
             if stays_down || process.restart == Restart::Never {
                 slot.should_run.send_replace(false);
             }
@@ -626,6 +634,7 @@ impl Processes {
                 // later.
                 locked(cause).get_or_insert(ExitCause::Shutdown);
                 let fixed = self.0.dependencies.redirects.fixed_ports(child.name());
+                // This reads the sockets of the process, so it must come before the kill.
                 let wrong_listen_address = wrong_listen_address(running, &fixed);
                 let _ = child.signal(Signal::SIGKILL);
                 error.observed = wrong_listen_address.or(error.observed);
@@ -738,6 +747,8 @@ impl Processes {
         let member = wiring.member(&*placement);
         let settings = process.container.settings.clone();
         let container_settings = self.0.dependencies.attach(&member, &mut spec, settings)?;
+        // The process can make a call before `start` returns, and the calls of an unregistered
+        // process are dropped.
         coordinator.processes().register(&incarnation, &wiring.gate);
         let may_fork = placement.is_host() && can_be_copied(process);
         let started = match self.0.snapshots.as_ref().filter(|_| may_fork) {
@@ -868,6 +879,8 @@ impl Processes {
                 ),
             });
         }
+        // The list is complete only now. A reply that arrives after the exit can still deliver or
+        // delete a message.
         let orphans = coordinator.processes().record_drained(&current.incarnation);
         self.expire_all(orphans).await;
         outcome

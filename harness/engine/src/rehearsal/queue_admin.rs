@@ -225,6 +225,8 @@ impl QueueAdmin {
         body: &str,
     ) -> Result<(), RehearsalError> {
         let dependency = self.dependency_of(queue);
+        // A consumer can receive the message before `put` returns its ID, so the body is announced
+        // first.
         self.coordinator.messages().begin_put(message, body);
         let sent = self.dependencies.put(&dependency, queue, body, None);
         self.record_put(message, &dependency, queue, &sent.await?);

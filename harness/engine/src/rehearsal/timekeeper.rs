@@ -199,6 +199,7 @@ impl Timekeeper {
     fn are_servers_ready(&self) -> Result<bool, Obstacle> {
         let mut servers = self.dependencies.provided.values();
         servers.try_fold(true, |all, server| {
+            // Every server is asked, so that one that is not ready cannot hide another's obstacle.
             Ok(server.lease.is_ready_to_skip()? && all)
         })
     }
@@ -226,6 +227,8 @@ impl Timekeeper {
         for call in open {
             let declared = &coordinator.manifest().dependencies[&call.normalized.dependency];
             let provided = self.dependencies.provided.get(&call.normalized.dependency);
+            // The clock does not watch the threads that answer these calls. A step could make the
+            // caller time out while its reply is on the way.
             if declared.provide == Provide::Stub
                 || provided.is_some_and(|provided| provided.clock_scope == Some(ClockScope::Proxy))
                 || declared.protocol.is_database()
@@ -380,6 +383,7 @@ impl LongWait<'_> {
                     options.max_stall,
                     clock.skipped().saturating_sub(skipped_before),
                 );
+                // Each step moves `stepped`, so the limit is computed again after each sleep.
                 let limit = deadline.min(keeper.state().stepped + patience);
                 if Instant::now() >= limit {
                     break;

@@ -212,6 +212,7 @@ impl Wiring {
             .map(|word| word.render(&value))
             .collect::<Result<_, _>>()
             .map_err(failed)?;
+        // Later values win, so the manifest overrides the harness, and the scenario overrides both.
         let mut environment = aws_variables();
         environment.insert(
             checkpoint::URL_VARIABLE.into(),
@@ -245,6 +246,8 @@ impl Wiring {
         futures::future::join_all(self.proxies.iter().map(Proxy::drain)).await;
         self.checkpoint.drain().await;
         if let Some(client_proxy) = &self.client_proxy {
+            // This proxy's client is the harness, which has not exited. So it is closed, not just
+            // drained.
             client_proxy.close().await;
         }
     }

@@ -105,6 +105,7 @@ impl ChildKiller {
         // running. If the child was killed while receiving, requeue only the messages that `call`
         // delivered.
         let is_receive = self.shared.state().activity.is_receive(&call);
+        // A server that is down cannot close its connections, so the timeout starts only afterward.
         self.outages.wait_until_all_usable().await;
         let closed = self.shared.wait_until(|| {
             let state = self.shared.state();

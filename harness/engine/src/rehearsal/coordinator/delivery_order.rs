@@ -142,6 +142,8 @@ impl GateState {
             DeliveryOrder::Natural | DeliveryOrder::Spread => false,
             DeliveryOrder::Spaced => is_busy,
             DeliveryOrder::Serial => {
+                // A delivery is already in flight while it waits here. Only those that have passed
+                // count, or it would wait for itself.
                 is_busy || in_flight.iter().any(|call| self.passed.contains(call))
             }
         };
@@ -247,6 +249,8 @@ impl DeliveryGate {
                 let now = Instant::now();
                 if state.may_deliver(call.connection, &in_flight, now) || now >= deadline {
                     state.end_call(call.connection, now);
+                    // The check and this update share one lock, so that two waiting deliveries
+                    // cannot both find the system quiet.
                     state.passed.insert(call.id);
                     state.last_work = Some(now);
                     state.delivered.insert(process.clone(), now);

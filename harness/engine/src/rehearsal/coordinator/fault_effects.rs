@@ -72,6 +72,8 @@ impl FaultEffects {
         call: &Call,
         triggered: Vec<TriggeredFault>,
     ) -> Option<Disposition> {
+        // This is read before any wait, so that a stage that is reached during a pause or a delay
+        // still ends a hold.
         let triggered_at = self.shared.history().last();
         let grouped = GroupedFaults::new(triggered);
         for entry in grouped.redeliveries {
@@ -88,6 +90,8 @@ impl FaultEffects {
             .signal_all(call, grouped.signals, grouped.pending_kills)
             .await;
         if kill_fault.is_none() {
+            // `kill_child` records their outcome, even if the kill makes the proxy drop this
+            // future.
             for fault in &grouped.child_kills {
                 pending.remove(*fault);
             }
@@ -302,6 +306,8 @@ impl FaultEffects {
             }
             (_, None) => inject::for_request(effect, call),
             (_, Some(_)) => {
+                // Each of these faults rejects the entry of its own message, so one cannot confirm
+                // another.
                 let is_shared = !matches!(effect, Effect::RejectEntry(_));
                 if let Some(same) = disposition
                     .as_ref()
@@ -364,6 +370,7 @@ impl FaultEffects {
                 keeps_any = true;
             }
         }
+        // No entry is left to forward, so the harness answers for the queue.
         if !keeps_any {
             return Ok(RequestAction::Respond(batch.all_failed(&rejected)));
         }
@@ -479,6 +486,8 @@ impl GroupedFaults {
                 Effect::Pause(pause) => grouped.pauses.push((entry.fault, *pause)),
                 Effect::Hold(until) => grouped.holds.push((entry.fault, until.clone())),
                 Effect::HoldForJob(message) => {
+                    // The hold needs no condition, because `apply` races it against
+                    // `wait_for_jobs`.
                     grouped.holds.push((entry.fault, None));
                     grouped.awaited_jobs.push(AwaitedJob {
                         is_own: entry.message.as_ref() == Some(message),

@@ -181,6 +181,7 @@ impl FaultSchedule {
     /// Ends a fault and returns it, without waiting for the dependency to recover. Returns `None`
     /// if the fault had already ended.
     pub(crate) fn deactivate(&self, id: FaultId) -> Option<Fault> {
+        // This takes the state lock itself, and needs the fault to be still active.
         self.outages.confirm_refusal(id);
         let mut state = self.shared.state();
         let armed = state.faults.get(id);

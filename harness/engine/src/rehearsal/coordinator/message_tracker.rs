@@ -385,6 +385,8 @@ impl MessageTracker {
     /// whenever the correlator has learned an ID.
     pub(super) fn resolve(&self, state: &mut State) {
         let late = state.resolve();
+        // The caller holds the state lock, which `advance_by_stage` needs too. So that runs in a
+        // separate task.
         if let (false, Ok(runtime)) = (late.is_empty(), tokio::runtime::Handle::try_current()) {
             let faults = Arc::clone(&self.faults);
             runtime.spawn(async move {
@@ -431,6 +433,7 @@ impl MessageTracker {
     ) -> u64 {
         let mut state = self.shared.state();
         let number = state.correlator.defer(pending, messages, entries, kind);
+        // The ID may have become known since the caller looked it up.
         self.resolve(&mut state);
         number
     }

@@ -301,6 +301,7 @@ impl Coordinator {
             let is_child = self.0.effects.is_from_child(call).await;
             self.0.call_survey.record_origin(call, is_child);
         }
+        // This comes after the waits above, during which the caller may have been killed.
         if self.0.shared.is_exiting(&call.caller) {
             let description = "dropped because the caller is exiting";
             self.0.shared.record_injection(
@@ -312,6 +313,8 @@ impl Coordinator {
             );
             return RequestAction::Disconnect(CloseMode::Close);
         }
+        // A worker can ask for a job's content before the API has returned the job ID. The stub
+        // would not know yet which message to serve.
         if let Some(job) = self.0.messages.requested_job(call) {
             self.0.messages.wait_for_job(&job).await;
         }
@@ -573,6 +576,7 @@ impl Interceptor for Coordinator {
                 });
             }
             ProxyEvent::Abandoned(call, side) => {
+                // The proxy drops the future that would have ended the delay.
                 shared.state().interventions.end_delay(call.id);
                 self.history().append(Event::Abandoned {
                     call: call.id,
@@ -610,6 +614,7 @@ impl Interceptor for Coordinator {
         self.0.call_survey.record_call(&call, &normalized);
         self.0.call_recording.record_call(&call, &normalized);
         let coordinator = self.clone();
+        // The caller sleeps while the harness decides, so the clock would skip to its timeout.
         let hold = self.hold_clock();
         Box::pin(async move {
             let _hold = hold;
@@ -626,6 +631,7 @@ impl Interceptor for Coordinator {
         self.0.log.record_duplicate_reply(&call, &reply);
         self.0.call_survey.record_reply(&call, &reply);
         self.0.call_recording.record_reply(&call, &reply);
+        // The ID is read before the faults apply, because one may keep the reply from the client.
         self.0.messages.learn_job_id(&call, &reply);
         let orphans = self.0.calls.record_reply(&call, &reply, deliverable);
         self.0.redelivery.requeue(orphans);

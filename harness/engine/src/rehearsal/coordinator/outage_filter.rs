@@ -99,6 +99,7 @@ impl OutageFilter {
                     return decision;
                 }
             }
+            // The caller may have been killed while its call was hanging.
             if self.shared.is_exiting(&call.caller) {
                 return RequestAction::Disconnect(CloseMode::Close);
             }
@@ -198,6 +199,7 @@ impl OutageFilter {
         self.shared
             .record_injection(call, side, handling, description, Some(id));
         self.log.confirm(id, format!("{}: {description}", call.id));
+        // Timers normally start when the system is ready, which this outage may prevent.
         self.faults.start_timer(id);
         let was_last = self.shared.state().faults.get(id).count_call();
         if was_last {

@@ -82,6 +82,7 @@ impl Outages {
                 self.probe_refusal(id, calls).await;
             }
             (Effect::Reset, _) if fault.scope.is_whole_dependency() => {
+                // Count first, because the reset closes the connections that confirm the fault.
                 let open = self.shared.state().connections.count_open(calls);
                 let listeners = self.shared.state().connections.listeners_for(calls);
                 for (_, listener) in &listeners {
@@ -186,6 +187,7 @@ impl Outages {
             let is_active = self.shared.state().faults.get(id).is_active();
             match connected {
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
+                // The outage may have ended during the probe, which then proves nothing.
                 _ if !is_active => {}
                 Err(error) => self
                     .log
@@ -226,6 +228,7 @@ impl Outages {
         }
         let has_ended = || !self.any_outage(dependency, |armed| armed.phase != Phase::Ended);
         self.shared.wait_until(|| has_ended().then_some(())).await;
+        // `deactivate` only asks the listeners to accept again, and does not wait for them.
         self.sync_listeners().await;
         true
     }

@@ -43,6 +43,7 @@ impl Signals {
         pending_kills: Vec<PendingKill>,
     ) -> Option<FaultId> {
         let kills = signals.remove(&Signal::SIGKILL);
+        // SIGSTOP is held back too, because a suspended process cannot handle the other signals.
         let stops = signals.remove(&Signal::SIGSTOP);
         for (signal, faults) in signals {
             self.send_signal(call, faults, signal).await;
@@ -55,6 +56,8 @@ impl Signals {
         }
         let kills = kills?;
         let killer = kills.first().copied();
+        // The guards stay armed during the waits above, which can be canceled. `send_signal` spawns
+        // its task before it first waits, so the kill cannot get lost from here on.
         pending_kills.into_iter().for_each(PendingKill::disarm);
         self.send_signal(call, kills, Signal::SIGKILL).await;
         killer

@@ -141,6 +141,8 @@ impl PendingWorkTracker {
                 if !is_declared && Self::has_been_idle(state, incarnation, CONSUMER_IDLE_AFTER) {
                     continue;
                 }
+                // Only an empty poll that began after the last effect shows that the consumer has
+                // finished its work and found no more.
                 if latest.is_none_or(|receive| !receive.is_empty || receive.began <= effect) {
                     reasons.push(Reason::NotPolled {
                         consumer: incarnation.clone(),
@@ -197,6 +199,7 @@ impl PendingWorkTracker {
             let live = live.filter(|one| !state.journal.is_left_suspended(one));
             for incarnation in live.filter(|one| one.role == background.role) {
                 let tick = state.activity.latest_tick(index, incarnation);
+                // A tick is known to be complete only once the next one has begun.
                 let completed = tick.and_then(|tick| tick.previous);
                 if completed.is_none_or(|completed| completed < last) {
                     reasons.push(Reason::NotTicked {
@@ -270,6 +273,7 @@ impl PendingWorkTracker {
         if running.iter().any(is_starting) {
             return true;
         }
+        // `is_routine_for` takes the same lock.
         drop(state);
         running
             .iter()

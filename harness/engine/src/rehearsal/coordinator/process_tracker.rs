@@ -54,6 +54,7 @@ impl ProcessTracker {
             if tokio::time::timeout(REAP_TIMEOUT, reaped).await.is_ok() {
                 return true;
             }
+            // A closed gate means that the exit is certain, so the wait then continues.
             if self.shared.state().lifecycles.has_open_gate(incarnation) {
                 return false;
             }

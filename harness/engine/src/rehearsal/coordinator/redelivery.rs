@@ -75,6 +75,8 @@ impl Redelivery {
                 break;
             };
             let receipt = delivery.receipt.clone();
+            // `force_visible` returns only a count, so each delivery needs its own call to tell
+            // which ones were revoked.
             if let Ok(1) = tokio::spawn(injector.force_visible(vec![delivery])).await {
                 receipts.push(receipt);
             }

@@ -199,6 +199,7 @@ impl Shared {
     pub(super) async fn wait_until<T>(&self, mut f: impl FnMut() -> Option<T>) -> T {
         let mut last = self.history.watch();
         loop {
+            // This comes before `f`, so that a change during `f` is not missed.
             last.mark_unchanged();
             if let Some(found) = f() {
                 return found;
@@ -270,6 +271,7 @@ impl<'a> HeldGuard<'a> {
 impl Drop for HeldGuard<'_> {
     fn drop(&mut self) {
         self.shared.state().interventions.unmark_held(self.call);
+        // The end of a hold adds no history entry, so the waiting tasks would not notice it.
         self.shared.history.wake_watchers();
     }
 }

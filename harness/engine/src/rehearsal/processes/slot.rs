@@ -59,6 +59,8 @@ impl ProcessHandle {
     /// Sends a signal and records `cause` as the exit reason. If sending fails, restores the old
     /// cause, so a later crash still counts as unexpected.
     pub(super) fn signal_for(&self, signal: Signal, cause: ExitCause) -> Result<(), String> {
+        // The cause is set before the signal, because the supervisor reads it as soon as the
+        // process exits.
         let before = *locked(&self.cause);
         locked(&self.cause).get_or_insert(cause);
         self.child.signal(signal).map_err(|error| {
