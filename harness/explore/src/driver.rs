@@ -97,6 +97,8 @@ fn run(
     let tester = Tester::new(&behavior, interrupt, sender)?;
     let mut plan = make_plan(&behavior, &tester)?;
     if let Some(id) = &request.point {
+        // A pair is planned from the outcome of its first fault, so that fault is tested alone
+        // first.
         let first = id.split('-').next().unwrap_or_default();
         let test = select(std::mem::take(&mut plan.tests), first);
         plan.tests = vec![test.ok_or_else(|| ExploreError::UnknownPoint(id.clone()))?];
@@ -143,6 +145,7 @@ fn run(
         if let Some(id) = &request.point {
             pairs = Vec::from_iter(select(pairs, id));
         }
+        // The count includes the pairs that the limit leaves untested.
         plan.pairs = pairs.len();
         pairs.truncate(max_pairs);
         run.test_all(&pairs)?;

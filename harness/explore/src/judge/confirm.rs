@@ -66,6 +66,8 @@ impl Confirmations {
             (Shortcut::None, _) | (Shortcut::Taken, Mark::Survived | Mark::Unreached) => {
                 return outcome;
             }
+            // Another test's rerun vouches only for damage, not for a doubtful pass or for an
+            // error.
             (Shortcut::Decisive, _) | (Shortcut::Taken, Mark::Error) => return rerun(),
             (Shortcut::Taken, _) => {}
         }
@@ -82,11 +84,13 @@ impl Confirmations {
             }
             Arc::clone(verdicts.entry(claimed.clone()).or_default())
         };
+        // The lock is released by now, so a rerun blocks only the tests with the same claim.
         let mut careful = None;
         let is_upheld = *verdict.get_or_init(|| claim(careful.insert(rerun())).0 == claimed.0);
         match careful {
             Some(careful) => careful,
             None if is_upheld => outcome,
+            // A shortcut has misled the other test, but this test's damage can still be real.
             None => rerun(),
         }
     }

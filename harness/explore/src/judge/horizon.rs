@@ -48,6 +48,7 @@ impl Age {
         WaitOptions {
             length,
             exact: 2 * pace.job_pause(),
+            // With the margin, a retry that is due exactly at `observe` is still seen.
             pause: Some(pace.observe.mul_f64(1.25) + pace.job_pause()),
             max_stall,
             is_idle,
@@ -79,6 +80,7 @@ type Place = (DifferenceKind, String, Option<String>);
 fn places(difference: &Difference) -> Vec<Place> {
     let place = |path| (difference.kind, difference.address.clone(), path);
     let changes = difference.changes.iter();
+    // All elements of an array count as one place.
     let paths = changes.map(|change| change.path.split('[').next().map(str::to_owned));
     let whole = difference.changes.is_empty().then_some(None);
     paths.chain(whole).map(place).collect()

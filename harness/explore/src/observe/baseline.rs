@@ -1,5 +1,10 @@
 //! Everything that the control runs revealed: what to leave out of the comparison, and the state in
 //! which each workload must end.
+//!
+//! Each control run has a *variant*, a number that selects its directory and the start of its
+//! database sequences. Here, 0 and 1 are the first runs, 2 and 3 refine them, 4 and 5 include a
+//! restart, 6 and 7 let time pass, 8 and 9 do not defer late work, and 10 to 13 are further
+//! samples.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -108,6 +113,8 @@ impl Baseline {
         let mut workloads = BTreeMap::new();
         let mut generated_names = GeneratedNames::default();
         for (load, runs) in controls.fault_free {
+            // A failing job must not become the expected state, or a test that fails alike would
+            // pass.
             check_job(manifest, &load, &runs, &controls.idle_exceptions)?;
             generated_names.learn([&runs[0].calls, &runs[1].calls], &context.routine.borrow());
             let orders = orders(load.messages);
@@ -457,6 +464,8 @@ impl Workload {
         let first = &self.orders[0];
         let orders = &self.orders[1..];
         let more = run_serial(context, &[serial(first, 2), serial(first, 3)]).await?;
+        // The new runs come first, because `expected` takes the state after the extra message from
+        // the first run.
         let runs: Vec<&FaultFree> = more.iter().chain(&self.runs).collect();
         let mut all = vec![expected(filter, &runs)?];
         let runs: Vec<Serial> = orders.iter().map(|order| serial(order, 2)).collect();
@@ -581,6 +590,8 @@ fn orders(count: u32) -> Vec<Vec<u32>> {
     let rotations =
         |order: Vec<u32>| (0..order.len()).map(move |by| [&order[by..], &order[..by]].concat());
     let mut orders: Vec<Vec<u32>> = rotations((1..=count).collect()).collect();
+    // For three messages, the rotations in both directions are all six orders. For fewer, the
+    // second direction would only repeat the first.
     if count == MAX_PERMUTED {
         orders.extend(rotations((1..=count).rev().collect()));
     }

@@ -71,6 +71,7 @@ impl Behavior {
                 1,
             )
         };
+        // A test can rely only on the points that both fault-free runs have reached.
         trace(0).intersect(&trace(1))
     }
 

@@ -164,6 +164,7 @@ impl Settled<'_> {
             (!addresses.is_empty()).then(|| short_list(addresses))
         };
         let mut all = self.workload.compare(&self.state);
+        // `apply` below drops the repeats too, so this uses a copy. Each is allowed only once.
         let has_repeat = drop_repeats(&mut all.clone(), &self.allowances.repeats);
         let notes = [
             list(&self.compare().notes).map(|keys| format!("keys that expire differ: {keys}")),

@@ -142,6 +142,7 @@ impl Tester {
             }
             traces.push(result.trace);
         }
+        // A point that only one run has depends on timing, so a test could not rely on reaching it.
         Ok(traces.remove(0).intersect(&traces[0]))
     }
 
@@ -219,6 +220,8 @@ impl Tester {
                 self.run_tests(vec![(0, test.clone())], None, Some(sender), || ())
                     .next()
             };
+            // The test ends only at the interrupt, so its inspection must be reported while it
+            // runs.
             let thread = scope.spawn(run);
             for inspection in inspections {
                 on_inspection(&inspection);
@@ -245,6 +248,7 @@ impl Tester {
     ) -> Result<Outcome, RehearsalError> {
         let started = now();
         let (outcome, shortcut) = self.attempt(test, &self.behavior.context, inspect, slot)?;
+        // If a leap may have caused the result, another leap cannot confirm it.
         let could_leap = outcome.awaited_sweeper && shortcut != Shortcut::Decisive;
         let rerun = || {
             self.rerun(test, could_leap && self.has_no_sweeper(slot), slot)
@@ -315,6 +319,8 @@ impl Tester {
             let result = trial.run(slot);
             let has_forked = context.has_forked();
             let result = match result {
+                // Forking may have caused the error. `Shortcut::Taken` gets it a rerun on fresh
+                // processes.
                 Err(error) if has_forked => {
                     return Ok((Outcome::error(test, &error), Shortcut::Taken));
                 }

@@ -185,6 +185,7 @@ struct Start<'a> {
 impl<'a> Trial<'a> {
     pub(crate) fn run(&self, slot: &Slot) -> Result<TrialResult, RehearsalError> {
         let filter = &self.baseline.filter;
+        // The controls come first, because the running test compares its state with theirs.
         let with_follow_up = self
             .needs_follow_up()
             .then(|| self.workload.with_follow_up(self.context, filter, slot));
@@ -209,6 +210,8 @@ impl<'a> Trial<'a> {
         match observed {
             Ok(mut observed) => {
                 self.allow_two_submissions(&mut observed, slot, &mut result);
+                // The order matters. If further controls explain the differences of the recovery,
+                // `decisive` changes to the state after the follow-up message.
                 self.run_further_controls(&observed.recovered, slot, &mut result);
                 self.run_further_controls(observed.decisive(), slot, &mut result);
                 fault_time = observed.hits.iter().flatten().next().map(|hit| hit.at);
@@ -217,6 +220,8 @@ impl<'a> Trial<'a> {
                     None => (Phase::Work, Some(observed.submitted)),
                 };
                 let routine = self.context.routine.borrow();
+                // Second faults are planned from this trace, so it must leave out the follow-up's
+                // calls.
                 let followed_up = observed.follow_up.as_ref().map(|(at, _)| *at);
                 let is_tested =
                     |call: &AnsweredCall| followed_up.is_none_or(|at| call.answered < at);
@@ -355,6 +360,7 @@ impl<'a> Trial<'a> {
         let mut problems = assessment.describe();
         problems.extend(differences.iter().map(ToString::to_string));
         if let Some((sender, interrupt)) = &self.inspect {
+            // The user gets addresses that bypass the proxies, which the audit would report.
             deployment.rehearsal().allow_direct_connections().await;
             let addresses = deployment.rehearsal().addresses();
             let _ = sender.send(Inspection {
@@ -387,6 +393,7 @@ impl<'a> Trial<'a> {
             has_late_work: self.workload.has_late_work(),
         };
         deployment.set_up().await?;
+        // This comes after the setup, whose writes must not count as the work of a message.
         let initial = deployment.state().await?;
         let submitted = deployment.now();
         let mut injected = injector.run(self.test, self.workload.load.messages).await?;
@@ -402,11 +409,14 @@ impl<'a> Trial<'a> {
         let mut recovered = self
             .settle(deployment, slot, self.workload, &start, is_forgotten)
             .await?;
+        // This is read before the follow-up message, whose work is not part of the recovery time.
         let recovered_at = deployment.activity(|activity| activity.latest());
         let hits = injected.faults.iter();
         let hits: Vec<_> = hits
             .map(|fault| rehearsal.hits(*fault).into_iter().next())
             .collect();
+        // Further controls run only after this deployment has ended. A difference that they could
+        // explain must not cost the test its remaining checks.
         let may_pass = recovered.is_idle()
             && hits.iter().all(Option::is_some)
             && (self.workload.could_explain(&recovered.compare())
@@ -628,6 +638,7 @@ impl<'a> Trial<'a> {
         // Reading the state is costly, so it is not read again during this part of a silence.
         let mut known = Duration::ZERO..Duration::ZERO;
         let is_final = async |pending: &[Reason], quiet: Duration| {
+            // Skipping time uses the CPU, so such a test keeps its slot.
             if quiet > WAITING && !deployment.is_skipping() {
                 slot.release();
             }
@@ -890,6 +901,8 @@ impl<'a> Trial<'a> {
         result.follow_up = result
             .assessment
             .add_observation(&observation, self.test, manifest);
+        // The timeout is a second, unplanned fault, so the failure may not come from the tested
+        // one.
         if observed.injected.has_timed_out && result.assessment.mark().is_failure() {
             let text = "the process timed out while its call was held; lower `--jobs`, or increase \
                 the timeout of its client";
@@ -1077,6 +1090,7 @@ fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
 /// Makes the messages that running processes have abandoned visible again. A real queue does the
 /// same later. Returns whether there were any.
 async fn skip_visibility_timeouts(deployment: &Deployment) -> bool {
+    // Ending a timeout early would make the recovery look faster than it is.
     if deployment.manifest().limits.recovery.is_some() && deployment.is_skipping() {
         return false;
     }

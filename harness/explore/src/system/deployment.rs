@@ -447,6 +447,7 @@ impl Deployment {
             }
             self.wait_for_servers().await?;
             let limit = self.manifest().limits.idle;
+            // The limit starts only now, so that the first attempt and a restart do not use it up.
             let deadline = *deadline.get_or_insert_with(|| self.now() + limit);
             let cause = self.rehearsal.observer().rejection_cause(&message, status);
             if cause == RejectionCause::Command {
@@ -460,6 +461,7 @@ impl Deployment {
                     reason: format!("the system did not accept {message}: {reason}"),
                 }));
             }
+            // Without a reply, the client cannot know whether the system has accepted the message.
             if status.is_none() {
                 self.uncertain_submission.get_or_init(|| reason);
             }
@@ -574,6 +576,7 @@ impl Deployment {
 
     /// Stops the deployment. `problems` are recorded in the history.
     pub(crate) async fn end(mut self, conclusion: Conclusion, problems: Vec<String>) -> Ended {
+        // Both are read before the shutdown, whose kills would look like part of the test.
         let calls = self.calls().answered.clone();
         let entries = self.rehearsal.history().entries();
         self.rehearsal.conclude(conclusion, problems);
