@@ -1,6 +1,10 @@
 //! Extracts a statement's *input rows*: the rows of values that the client sent. Examples are a
 //! `VALUES` tuple, a `COPY` row and an array element passed to `unnest`. Each input row may belong
 //! to a different message.
+//!
+//! A job ID can be nested in a value, so each value is expanded to a list of texts. For example,
+//! `{"id": "a"}` gives the whole JSON text and `a`. The texts are kept by bind position, because ID
+//! selectors and captures refer to a value in that way.
 
 use std::collections::BTreeMap;
 
@@ -53,17 +57,21 @@ pub(super) fn rows(statement: &Statement) -> Vec<InputRow> {
 /// Returns the rows that repeat an earlier row of the same insert. All values must be equal, not
 /// only the job ID. Returns nothing unless the server wrote every row.
 pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
-    let inserts = statement.sql.split(' ').next();
-    let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
+    let first_word = statement.sql.split(' ').next();
+    let inserts = first_word.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
+    // An unknown count (`None`) also sorts below two.
     if statement.row_count < Some(2) || !(inserts || statement.copied_rows.is_some()) {
         return Vec::new();
     }
     let complete_rows = complete_rows(statement);
+    // The server may have skipped the very duplicate, as `ON CONFLICT DO NOTHING` does.
     if statement.row_count != u64::try_from(complete_rows.len()).ok() {
         return Vec::new();
     }
     let mut seen = FxHashSet::default();
     let is_duplicate = |row: Option<Vec<Bind>>| row.is_some_and(|row| !seen.insert(row));
+    // An `InputRow` omits NULLs, opaque values and expressions, so it cannot prove that two rows
+    // are equal. `complete_rows` decides that, and must list the rows in the same order.
     let rows = rows(statement)
         .into_iter()
         .zip(complete_rows.into_iter().map(is_duplicate));
@@ -108,13 +116,13 @@ fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
 /// Returns one row for each `VALUES` tuple. All rows use the first tuple's bind positions. For
 /// example, in `values ($1, $2), ($3, $4)`, the second row stores `$3` at position 1.
 fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
-    let cell = |cell: &Cell| match cell {
+    let cell_texts = |cell: &Cell| match cell {
         Cell::Parameter(number) => bind(statement, *number).map(texts).unwrap_or_default(),
         Cell::Literal(text) => parts(text),
         Cell::Other => Vec::new(),
     };
-    let first = &values[0];
-    let columns: FxHashSet<usize> = parameters(first).collect();
+    let first_tuple = &values[0];
+    let in_first_tuple: FxHashSet<usize> = parameters(first_tuple).collect();
     let in_tuples: FxHashSet<usize> = values.iter().flat_map(|tuple| parameters(tuple)).collect();
     let bind_values = |position| Some((position, texts(bind(statement, position)?)));
     let outside = (1..=statement.binds.len()).filter(|position| !in_tuples.contains(position));
@@ -123,21 +131,21 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
         .iter()
         .map(|tuple| {
             let mut by_position = BTreeMap::new();
-            for (column, first) in first.iter().enumerate() {
-                let position = match first {
+            for (column, first_cell) in first_tuple.iter().enumerate() {
+                let position = match first_cell {
                     Cell::Parameter(number) => *number,
                     // Without binds, use the column number.
                     _ if statement.binds.is_empty() => column + 1,
                     _ => continue,
                 };
-                let texts = tuple.get(column).map(cell).unwrap_or_default();
+                let texts = tuple.get(column).map(cell_texts).unwrap_or_default();
                 by_position.insert(position, texts);
             }
             // Bind values outside the `VALUES` list belong to every row. In addition, store this
             // tuple's bind values under their real positions, such as `$3` at position 3. Skip any
             // position that the first tuple uses, because it was filled above.
             by_position.extend(outside.iter().cloned());
-            let others = parameters(tuple).filter(|position| !columns.contains(position));
+            let others = parameters(tuple).filter(|position| !in_first_tuple.contains(position));
             by_position.extend(others.filter_map(bind_values));
             by_position.retain(|_, texts: &mut Vec<String>| !texts.is_empty());
             InputRow { by_position }
@@ -160,6 +168,8 @@ fn elements(statement: &Statement) -> Vec<InputRow> {
     if !statement.sql.expands_arrays() {
         return single_row();
     }
+    // The levels are the bind value (`None` unless it is an array), its elements, and their
+    // scalars.
     let lists: Vec<Option<Vec<Vec<String>>>> = statement
         .binds
         .iter()
@@ -174,6 +184,7 @@ fn elements(statement: &Statement) -> Vec<InputRow> {
         return single_row();
     }
     let column = |(bind, list): (&Bind, Option<Vec<Vec<String>>>)| {
+        // A value that is not an array belongs to every row.
         list.unwrap_or_else(|| vec![texts(bind); length])
             .into_iter()
     };
