@@ -1,4 +1,8 @@
 //! Reads a YAML mapping that has a fixed set of keys.
+//!
+//! A method that takes a `Context` reports its errors there, so that one pass finds all of them.
+//! Its `None` means "invalid, and already reported". An absent optional key gives its default or
+//! `Some(None)`.
 
 use std::time::Duration;
 
