@@ -18,8 +18,8 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Returns the coverage of one run. `all_keys` is the field of its `MutationRun`, and
-    /// `is_full_suite` is whether it had all scenarios.
+    /// Returns the coverage of one run. `all_keys` has every mutant of the requested kinds, tested
+    /// or not. `is_full_suite` is whether the run had all scenarios.
     pub fn of_run(request: Request, all_keys: BTreeSet<String>, is_full_suite: bool) -> Self {
         let is_complete = is_full_suite && request.shard.is_none() && request.names.is_empty();
         Self {
@@ -54,6 +54,8 @@ impl Coverage {
     /// Adds the results to `accepted`, and removes the mutants that are gone.
     pub fn accept(&self, accepted: &mut AcceptedMutants, results: &Results) {
         update(accepted, to_accepted(results), &self.complete_kinds);
+        // `update` removes nothing after a run of one shard or of named mutants. Such a run can
+        // still know which mutants exist.
         if let Some((kinds, keys)) = &self.generated {
             accepted
                 .results
