@@ -11,6 +11,9 @@
 //! In addition, the server adds the [`DELETIONS`] header to its responses to SQS delete requests.
 //!
 //! Errors have the status 400, 404 or 500 and the body `{"error": "…"}`.
+//!
+//! The harness uses `callers` to detect clients that bypass the proxies, and `messages` to read a
+//! queue without delivering its messages. The other endpoints save it from waiting for a timer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -164,6 +167,7 @@ fn bodies(shared: &Shared, parameters: &str) -> Result<Bodies, AdminError> {
         .strip_prefix("prefix=")
         .ok_or_else(|| AdminError::bad_request("missing prefix; use messages?prefix=TEXT"))?;
     Ok(shared.broker.read(|state, _| {
+        // Names with the prefix sort directly after it. A name that equals the prefix is left out.
         let queues = state
             .queues_after(prefix)
             .take_while(|queue| queue.name.starts_with(prefix));

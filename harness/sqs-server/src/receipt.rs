@@ -18,6 +18,7 @@ pub(crate) struct Receipt {
     pub(crate) receive: u32,
 }
 
+/// The bytes of a handle before base64: queue (8), message (8), receive count (4) and checksum (8).
 const ENCODED_LEN: usize = 28;
 
 impl Receipt {
@@ -39,6 +40,7 @@ impl Receipt {
             message: u64::from_be_bytes(bytes[8..16].try_into().ok()?),
             receive: u32::from_be_bytes(bytes[16..20].try_into().ok()?),
         };
+        // Encoding the fields again verifies the checksum.
         (receipt.bytes() == bytes).then_some(receipt)
     }
 }
