@@ -231,7 +231,20 @@ pub(crate) fn is_proven(
     let release = later.iter().rposition(|event| {
         matches!(event, Event::Call { by, call, .. } if by == holder && held.call.covers(call))
     });
-    let mut has_job_started = false;
+    // A blocking receive is answered as soon as the job is enqueued, which is before the hold.
+    let mut has_job_started = events[..events.len() - later.len()]
+        .iter()
+        .rev()
+        .take_while(|event| {
+            !matches!(
+                event,
+                Event::Call {
+                    kind: CallKind::Enqueue,
+                    ..
+                }
+            )
+        })
+        .any(|event| matches!(event, Event::Call { kind, .. } if kind.is_delivery()));
     for event in &later[..release.unwrap_or(later.len())] {
         let Event::Call { call, kind, .. } = event else {
             continue;

@@ -246,7 +246,19 @@ impl<'a, 'w> Suspects<'a, 'w> {
         let may_cause = |call: &&FlowCall| {
             !call.kind.is_request() || call.call.dependency.as_str() == difference.store
         };
-        let opening = self.done.last().copied().filter(is_write).filter(may_cause);
+        // A library's record of a delivery is not what the job repeats.
+        let is_own =
+            |call: &&FlowCall| call.kind == CallKind::Enqueue || !self.flow.is_library_call(call);
+        // If the process writes the damaged state itself, a write to other state is not the cause.
+        let is_direct = self.done.iter().any(|call| call.writes(difference));
+        let opening = self
+            .done
+            .last()
+            .copied()
+            .filter(is_write)
+            .filter(may_cause)
+            .filter(is_own)
+            .filter(|call| !is_direct || call.kind != CallKind::Write || call.writes(difference));
         // With two instances, the window opens before the write.
         let mut later = self.rest.iter().copied();
         let direct = later.find(|call| call.writes(difference));
@@ -260,7 +272,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
                 .iter()
                 .copied()
                 .rfind(|call| call.writes(difference) && is_write(call) && self.is_repeated(call))
-                .or(opening),
+                .or(opening)
+                .or(direct.filter(|call| self.is_repeated(call))),
         }
     }
 
@@ -700,6 +713,15 @@ mod tests {
         stuck.mark = Mark::Stuck;
         assert_eq!(
             diagnose(&flow("receive, insert a, ack"), stuck),
+            " (application)"
+        );
+    }
+
+    #[test]
+    fn the_last_write_is_not_blamed_for_the_state_of_an_earlier_one() {
+        let repeated = failed(after(Kill, "update z"), &[(Duplicate, "y")]);
+        assert_eq!(
+            diagnose(&flow("insert y, update z"), repeated),
             " (application)"
         );
     }

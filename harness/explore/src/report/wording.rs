@@ -6,7 +6,7 @@ use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::OPERATOR;
 use rehearsal_manifest::presets::Shape;
 
-use crate::compare::{Difference, DifferenceKind, REPLIES};
+use crate::compare::{Difference, DifferenceKind, Direction, REPLIES};
 use crate::judge::damage::Window;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{Flow, FlowCall, short_name};
@@ -110,12 +110,17 @@ fn describe_change(window: &Window<'_>, difference: &Difference) -> String {
     let mut changes = difference.changes.iter();
     let change = changes.find(|change| state.ends_with(&change.path));
     let value = change.and_then(|change| Some(change.actual.as_ref()?.to_string()));
+    // In a row that lacks an update, a higher number is more likely a status code than a count.
+    let lacks_update = difference
+        .changes
+        .iter()
+        .any(|change| change.direction == Direction::TooLittle);
     match (
         window.key.kind,
         value.filter(|value| value.len() <= MAX_VALUE_LEN),
     ) {
         (Mark::Lost, _) => format!("an update of `{state}` is lost"),
-        (Mark::Duplicated, _) => format!("`{state}` is updated twice"),
+        (Mark::Duplicated, _) if !lacks_update => format!("`{state}` is updated twice"),
         (_, Some(value)) => format!("`{state}` ends as {value}"),
         (_, None) => format!("`{state}` ends with the wrong value"),
     }
