@@ -294,7 +294,12 @@ impl Observer {
         let files = started
             .iter()
             .map(|incarnation| logs.join(format!("{incarnation}.log")));
-        let printed: Vec<Vec<u8>> = files.flat_map(std::fs::read).collect();
+        let mut printed = Vec::new();
+        for file in files {
+            // Output that is still in its pipe could hold the exception that fails a job.
+            rehearsal_process::flush_log(&file);
+            printed.extend(std::fs::read(file));
+        }
         String::from_utf8_lossy(&printed.join(&b'\n')).into_owned()
     }
 
