@@ -176,8 +176,8 @@ impl Commands {
             Some(ExitCause::Requested),
         );
         // A dependency may still be answering a call. Its reply must be in the history before the
-        // scenario continues.
-        wiring.drain().await;
+        // scenario continues. A suspended server never answers, and only a later step can resume it.
+        let _ = tokio::time::timeout(timeout, wiring.drain()).await;
         self.coordinator.processes().record_drained(incarnation);
         Ok((outcome, code))
     }
