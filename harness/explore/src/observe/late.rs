@@ -21,6 +21,11 @@ const BETWEEN_RUNS: Duration = Duration::from_secs(5);
 /// keeps only four occurrences of most calls, so this cannot be higher.
 const RECURRING: usize = 4;
 
+/// The starts of the Redis commands that only remove data.
+const REMOVALS: [&str; 9] = [
+    "DEL", "UNLINK", "HDEL", "SREM", "ZREM", "LREM", "LTRIM", "XDEL", "XTRIM",
+];
+
 /// A call of any instance of a role, with its kind of reply.
 type Key = (RoleName, Call, ReplyKind);
 
@@ -88,7 +93,9 @@ fn is_effect(manifest: &Manifest, answered: &AnsweredCall) -> bool {
         // A worker library maintains its own keys.
         Signature::Commands(commands) => {
             manifest.dependencies[&call.dependency].preset.is_none()
-                && !commands.iter().all(|command| command.starts_with("DEL"))
+                && !commands
+                    .iter()
+                    .all(|command| REMOVALS.iter().any(|name| command.starts_with(name)))
         }
         Signature::Request { .. } | Signature::Action { .. } => true,
     };
