@@ -218,6 +218,17 @@ impl<'a, 'w> Suspects<'a, 'w> {
             return None;
         }
         if let Some(claim) = self.claim() {
+            // If the error has ended a job that its broker no longer has, no attempt could take over.
+            let is_gone = self
+                .removal()
+                .is_some_and(|call| !self.flow.databases.contains(&call.call.dependency));
+            if claim.kind == CallKind::Write
+                && is_gone
+                && example.test.fault.fails_call()
+                && !self.is_retried()
+            {
+                return Some((Shape::ErrorNotRetried, self.flow.target(&example.test)?));
+            }
             return Some((Shape::ClaimNotReleased, claim));
         }
         if example.mark == Mark::Stuck {
@@ -723,6 +734,17 @@ mod tests {
         assert_eq!(
             diagnose(&flow("insert y, update z"), repeated),
             " (application)"
+        );
+    }
+
+    #[test]
+    fn a_status_is_not_a_claim_if_its_job_is_never_retried() {
+        let mut ended = failed(test(Rejected, "POST /a"), &[(Missing, "partner/a")]);
+        ended.differences.push(status("z", "sending"));
+        let calls = flow("receive, ack, update z, POST /a, update z");
+        assert_eq!(
+            diagnose(&calls, ended),
+            "error-not-retried POST /a (application)"
         );
     }
 }
