@@ -330,7 +330,13 @@ impl Tester {
             let is_missed = mark == Mark::Unreached && !result.is_reached;
             // By chance, the held process may have prefetched the second message or timed out.
             let mut reasons = result.assessment.reasons().iter();
+            // A server that takes no second request, such as gunicorn by default, never will.
+            let is_server = trial.flow.servers.iter().any(|role| {
+                role.as_str() == test.site.owner()
+                    && context.manifest().processes[role].consumes.is_empty()
+            });
             let is_unopposed = test.fault == FaultKind::Race
+                && !is_server
                 && !mark.is_failure()
                 && reasons.any(|reason| reason.id == ReasonId::FaultIncomplete);
             // A key that a killed process leaves behind can be a lock that turns later work away.
