@@ -81,8 +81,7 @@ fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
         (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Redeliver, _) => true,
         (Effect::LoseReply, Point::Stage { stage, .. }) => matches!(
             &manifest.stages[stage].trigger,
-            StageTrigger::Call { pattern: Pattern::Action { action, .. }, .. }
-                if action == "ReceiveMessage"
+            StageTrigger::Call { pattern: pattern @ Pattern::Action { .. }, .. } if pattern.is_receive()
         ),
         _ => false,
     };

@@ -10,6 +10,7 @@ use super::container::{Container, ContainerKeys, read_container, read_size};
 use super::pattern::{CallKeys, Pattern, read_calls};
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
+use crate::protocol::{QueueOperation, ReceiveMode, queue_operation};
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
@@ -70,7 +71,7 @@ pub enum Ready {
 }
 
 impl Ready {
-    /// Returns whether this condition waits for the process's first `ReceiveMessage` call to
+    /// Returns whether this condition waits for the process's first receive from
     /// `expected_dependency`.
     pub fn is_first_receive(&self, expected_dependency: &DependencyName) -> bool {
         let Self::Call {
@@ -80,7 +81,8 @@ impl Ready {
         else {
             return false;
         };
-        dependency == expected_dependency && action == "ReceiveMessage"
+        dependency == expected_dependency
+            && queue_operation(action) == Some(QueueOperation::Receive)
     }
 }
 
@@ -198,7 +200,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         // Its first call comes only with its first run.
         None if every.flatten().is_some() => Some(Ready::Started),
         None => Some(
-            match first_receive(consumes.as_deref().unwrap_or_default()) {
+            match first_receive(cx, consumes.as_deref().unwrap_or_default()) {
                 Ready::Started if listens == Some(true) => Ready::Listening,
                 ready => ready,
             },
@@ -283,14 +285,28 @@ fn read_restart<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: String) -> O
 
 /// Returns the default `Ready` condition for a consumer. A consumer is ready when it first polls a
 /// queue.
-fn first_receive(consumes: &[(DependencyName, String)]) -> Ready {
+fn first_receive(cx: &Context<'_>, consumes: &[(DependencyName, String)]) -> Ready {
     let Some((dependency, queue)) = consumes.first() else {
         return Ready::Started;
     };
+    let protocol = cx
+        .names
+        .dependencies
+        .get(dependency.as_str())
+        .and_then(|names| names.protocol);
+    let poll = protocol
+        .filter(|protocol| protocol.receive_mode() == Some(ReceiveMode::Polled))
+        .and_then(|protocol| {
+            protocol
+                .actions()
+                .into_iter()
+                .find(|action| protocol.queue_operation(action) == Some(QueueOperation::Receive))
+        });
     Ready::Call {
         dependency: dependency.clone(),
         pattern: Pattern::Action {
-            action: "ReceiveMessage".to_owned(),
+            // A protocol without a call of its own for this matches the name with any receive.
+            action: poll.unwrap_or("ReceiveMessage").to_owned(),
             queue: (consumes.len() == 1).then(|| queue.clone()),
         },
     }

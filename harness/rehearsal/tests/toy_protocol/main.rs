@@ -204,7 +204,9 @@ fn explore(when: &str, verdict: Verdict) -> Exploration {
     )
     .unwrap();
     let options = ExploreOptions::new().faults([FaultKind::Kill, FaultKind::Redelivered]);
-    Harness::new(manifest).explore_expecting(verdict, &options)
+    Harness::new(manifest)
+        .reports(directory.path().join("reports"))
+        .explore_expecting(verdict, &options)
 }
 
 #[test]

@@ -13,8 +13,8 @@ use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::{Command, Manifest, Provide};
 use rehearsal_process::{Child, Driver};
+use rehearsal_proxy::dependency::DatabaseTemplate;
 use rehearsal_proxy::dependency::stub::{ContentSource, Stub, StubContent, StubRoute};
-use rehearsal_proxy::dependency::{DatabaseTemplate, Lease as _};
 use rehearsal_proxy::intercept::{Passthrough, Proxy, ProxyContext};
 use rehearsal_proxy::smtp::stub_routes;
 
