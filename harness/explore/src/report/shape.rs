@@ -282,7 +282,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
                 .done
                 .iter()
                 .copied()
-                .rfind(|call| call.writes(difference) && is_write(call) && self.is_repeated(call))
+                .rfind(|call| {
+                    call.writes(difference)
+                        && is_write(call)
+                        && (difference.kind == DifferenceKind::Duplicate || self.is_repeated(call))
+                })
                 .or(opening)
                 .or(direct.filter(|call| self.is_repeated(call))),
         }
@@ -733,7 +737,7 @@ mod tests {
         let repeated = failed(after(Kill, "update z"), &[(Duplicate, "y")]);
         assert_eq!(
             diagnose(&flow("insert y, update z"), repeated),
-            " (application)"
+            "not-idempotent insert y (application)"
         );
     }
 
