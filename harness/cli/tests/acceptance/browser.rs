@@ -16,11 +16,9 @@ use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_gherkin::report::{RecordedResults, RerunCommand, standard_reports};
 use rehearsal_manifest::Manifest;
-use rehearsal_run::Exit;
 use serde_json::{Value, json};
 
 use crate::needs;
-use crate::sandbox::Sandbox;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
