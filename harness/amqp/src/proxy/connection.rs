@@ -7,6 +7,9 @@
 //! Each process has a *gate*. The harness closes the gate to stop all traffic from the process, for
 //! example just before it kills the process. A *receipt* is the ID that the harness gives to one
 //! delivery.
+//!
+//! Channel 0 stands for the connection as a whole. A method whose name ends in `-ok` is the reply
+//! to the method without that suffix.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -68,9 +71,9 @@ async fn next_decision(slot: &mut Option<HeldCall>) -> (Arc<Call>, Decision) {
     let Some(held) = slot else {
         return std::future::pending().await;
     };
-    let next_decision = (Arc::clone(&held.call), (&mut held.decision).await);
+    let decided = (Arc::clone(&held.call), (&mut held.decision).await);
     *slot = None;
-    next_decision
+    decided
 }
 
 /// Resolves when one of the `held` calls is *black-holed*, which means that a fault blocks the call
@@ -259,12 +262,16 @@ impl AmqpConnection {
             let unwritten = self.output.len() + self.unsent.len();
             let has_room =
                 self.to_client.len() < MAX_QUEUED_COMMANDS && unwritten < MAX_BUFFERED_BYTES;
+            // An awaited reply can be behind any number of deliveries, so keep reading even without
+            // room.
             let reads_broker =
                 self.broker.is_connected() && (has_room || self.is_awaiting_broker());
             let held =
                 [&self.held_call, &self.held_delivery].map(|held| Some(held.as_ref()?.call.id));
             let BufferedSocket { stream, buffer, .. } = &mut self.client.socket;
             tokio::select! {
+                // The order matters. Ready output and decisions come before a close, and
+                // `black_holed` must be polled after the decisions.
                 biased;
                 _ = stream.write_buffered(&mut self.output, &mut self.unsent), if unwritten > 0 && !is_hanging => {
                     // If the write failed, the next read detects that the client is gone.
@@ -364,6 +371,7 @@ impl AmqpConnection {
             self.context
                 .proxy
                 .report_refusal(&MalformedAmqp::ProtocolHeader);
+            // AMQP requires a server to answer an unsupported header with the one that it supports.
             self.output.extend_from_slice(PROTOCOL_HEADER);
             return Err(CloseReason::Malformed(MalformedAmqp::ProtocolHeader));
         }
@@ -401,6 +409,7 @@ impl AmqpConnection {
             .next(&mut socket.buffer)
             .map_err(CloseReason::Malformed)?
         {
+            // Heartbeats bypass the queue, so that a held call does not make the broker time out.
             if command.method == Method::Heartbeat {
                 self.is_heartbeat_due = true;
                 continue;
@@ -516,6 +525,7 @@ impl AmqpConnection {
         let (Some(channel), Some(method)) = (channel, method::name(command.id)) else {
             return Some(command);
         };
+        // In a transaction, these methods take effect only at `tx.commit`.
         if let Some(waiting) = &mut channel.transaction
             && (command.id == id::PUBLISH || method::is_settlement(method))
         {
@@ -524,6 +534,8 @@ impl AmqpConnection {
         }
         let queues = self.view.queues();
         let queue = command.method.queue_mut().and_then(|queue| {
+            // An empty name means the channel's last declared queue. In `queue.declare`, it asks
+            // the broker to choose a name.
             if queue.is_empty() && command.id != id::QUEUE_DECLARE {
                 queue.clone_from(&channel.last_queue);
             }
@@ -669,6 +681,8 @@ impl AmqpConnection {
             }
             Some(InjectedError::Channel(code)) => {
                 self.release(channel);
+                // Each side believes that the other has closed the channel, so neither expects the
+                // other's `channel.close-ok`. The proxy consumes both.
                 self.client.closing.insert(channel);
                 self.broker.closing.insert(channel);
                 let close = frame::close(channel, code, &reason);
@@ -686,12 +700,16 @@ impl AmqpConnection {
     pub(super) async fn send(&mut self, mut current: Box<CurrentCall>) -> Result<(), CloseReason> {
         let CurrentCall { call, command, .. } = &*current;
         let view = Arc::clone(&self.view);
+        // Hold this until the effects are recorded, so that another connection cannot record a
+        // redelivery before the nack that caused it.
         let _order_guard = view.order.read().await;
         let channel = self.channels.get(&command.channel);
         let (extent, interrupted) = match channel.map(|channel| channel.expects_reply(command)) {
             None => (Extent::Nothing, None),
             Some(true) => self.write_to_broker(&command.bytes).await,
             Some(false) => {
+                // The broker does not answer this method. Its reply to the barrier shows that it
+                // got this far.
                 let barrier = frame::method(command.channel, id::CANCEL, |fields| {
                     fields.name(BARRIER_TAG).u8(0)
                 });
@@ -750,6 +768,7 @@ impl AmqpConnection {
         current.is_deliverable = self.client.is_connected() && !current.is_first_of_duplicate;
         let is_open = !self.broker.closing.contains(&current.command.channel);
         if current.is_deliverable && is_open && !reply_frame.is_empty() {
+            // Reserve the reply's place, so that later frames cannot overtake it while it is held.
             self.to_client.push_back(Outbound::Reply);
         }
         current.reply_bytes = reply_frame;
@@ -776,6 +795,7 @@ impl AmqpConnection {
         match (&reply_frame.method, current.confirm) {
             (Method::Close { reason, .. }, _) => reply.error = Some(reason.clone()),
             (Method::Consumer(consumer), _) if consumer == BARRIER_TAG => bytes.clear(),
+            // `basic.return` precedes the confirm, so the call is not complete yet.
             _ if reply_frame.id == id::RETURN => {
                 current.returned = sent.id == id::PUBLISH;
                 return current.is_first_of_duplicate;
@@ -783,6 +803,7 @@ impl AmqpConnection {
             _ if !method::is_reply_to(sent.id, reply_frame.id) => return false,
             (Method::Settle { tag, .. }, Some(number)) => {
                 reply.error = (reply_frame.id == id::NACK).then(|| NACK.to_owned());
+                // The numbers differ once a fault has dropped or duplicated a publish.
                 if *tag != number {
                     bytes = confirm(sent.channel, reply_frame.id, number);
                 }
@@ -840,6 +861,7 @@ impl AmqpConnection {
             }
             (Method::Topology { mut change, .. }, response) => {
                 if let Some(name) = change.queue_mut().filter(|_| sent.id == id::QUEUE_DECLARE) {
+                    // The broker may have chosen the name.
                     if let Method::Declared { queue, .. } = response {
                         name.clone_from(queue);
                     }
@@ -1172,6 +1194,7 @@ impl AmqpConnection {
         {
             self.forget(0);
         }
+        // Record the releases before the close, after which the broker can redeliver at once.
         self.release(0);
         for entry in self.to_client.drain(..) {
             if let Outbound::Delivery(delivery) = entry {
@@ -1253,10 +1276,12 @@ pub(super) struct CurrentCall {
     is_deliverable: bool,
     /// The bytes of the reply. They are sent to the client once the `Interceptor` allows it.
     reply_bytes: Bytes,
+    /// Makes the call count as in transit for as long as it exists. See `BrokerView::in_transit`.
     in_transit: Option<Arc<()>>,
 }
 
 fn confirm(channel: u16, id: method::Id, number: u64) -> Bytes {
+    // The last byte holds the flags. Without `multiple`, the frame confirms only this publish.
     frame::method(channel, id, |fields| fields.u64(number).u8(0))
 }
 
