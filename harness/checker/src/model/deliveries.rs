@@ -253,6 +253,7 @@ impl Deliveries {
         }
         if let Some((delivery, deliverable)) = Delivery::from_event(&entry.event) {
             let is_lost = self.is_lost(&delivery.owner, deliverable);
+            // This looks up the previous delivery in `records`, so it must precede the push below.
             self.open(receipt, delivery);
             if is_lost {
                 self.end_delivery(receipt, entry.seq, EndCause::Orphaned);
@@ -320,6 +321,7 @@ impl Deliveries {
         if let Some(earlier) = self.unsettled(&delivery.message_id) {
             self.settle(&Text::from(earlier.receipt.as_str()));
         }
+        // A queue may reuse a receipt, whose old delivery must then leave the indexes.
         self.settle(receipt);
         self.by_owner
             .insert(delivery.owner.clone(), receipt.clone());
@@ -351,6 +353,7 @@ impl Deliveries {
         if self.exits.contains_key(owner) {
             return 0;
         }
+        // `settle` removes a receipt from both indexes, so `expired` is always a subset.
         self.by_owner.get(owner).len() - self.expired.get(owner).len()
     }
 
@@ -595,6 +598,7 @@ impl Deliveries {
             .and_then(|owner| self.exits.get(owner))
             .map(|(at, _)| *at);
         let end_seqs = ends.map(|end| end.at).chain(reuses).chain(exit);
+        // A reused receipt also has the ends of its earlier deliveries.
         end_seqs.filter(|at| *at > record.at).min()
     }
 
@@ -610,6 +614,7 @@ impl Deliveries {
         let record = self.latest_to_process(message_id)?;
         let owner = record.receiver.incarnation()?;
         let exit = self.exits.get(owner);
+        // A delivery that was recorded after the exit never reached the process.
         let is_gone =
             exit.is_some_and(|(at, cause)| *cause != ExitCause::Shutdown || *at < record.at);
         let mut ends = self.ends(&record.receipt);
