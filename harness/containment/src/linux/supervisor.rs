@@ -1,4 +1,8 @@
 //! Answers the system calls of one process and its descendants.
+//!
+//! A seccomp filter suspends the calling thread and sends a request to the *listener*. The
+//! supervisor either lets the kernel run the call unchanged (`Reply::Continue`), fails it, or makes
+//! the call itself on a copy of the process's socket.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -68,6 +72,8 @@ impl Supervisor {
 
     /// Answers requests until no process has the filter any more.
     pub(super) fn run(mut self, family: Option<&Family>) {
+        // Relatives share this listener but have their own routes, so each needs its own
+        // supervisor.
         let mut relatives: BTreeMap<u64, Self> = BTreeMap::new();
         loop {
             let events = self.wait(&relatives);
@@ -177,6 +183,7 @@ impl Supervisor {
     }
 
     fn connect(&mut self, request: &Request, caller: &Caller) -> io::Result<Option<Reply>> {
+        // The arguments are those of `connect(descriptor, address, length)`.
         let to = match caller.read_address(Buffer::new(request.arguments[1], request.int(2)))? {
             Address::Ip(to) => to,
             Address::Unix(name) => return self.connect_unix(request, caller, &name).map(Some),
@@ -237,6 +244,7 @@ impl Supervisor {
         }
         // A Unix socket does not delay small writes, so the program will not ask for this.
         socket.set_tcp_nodelay(true)?;
+        // Do this after connecting, so that the program gets a socket that is already connected.
         socket.set_nonblocking(flags & libc::O_NONBLOCK != 0)?;
         self.shared.report_observed(&socket, redirection);
         let replaced = Some(request.descriptor());
@@ -383,6 +391,7 @@ impl Shared {
 
     fn report_observed(&self, socket: &Socket, redirection: Redirection) {
         if let Some(address) = redirection.undeclared {
+            // The observer files each connection's first bytes under this port.
             let source_port = address::local_port(socket).ok();
             self.routes.report(Event::Connect {
                 address,
