@@ -1,4 +1,9 @@
 //! Collects the requests that make up the state of the external services.
+//!
+//! The state of a service is the list of requests that had an effect on it. A repeated `POST`
+//! appears twice, and so shows up as a duplicate. A repeated `PUT` or `DELETE` is harmless, so only
+//! the last request to each *resource* is kept. A resource is a key in the stub's store, or else
+//! the URL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -47,6 +52,7 @@ impl ExternalRequests {
         };
         let request = &handled.request;
         let method = request.method.as_str();
+        // Without a matching route, only the method can tell whether a request writes.
         let may_have_effect = handled.is_write
             || handled.stored_key.is_some() && !handled.is_deduplicated
             || handled.is_unmatched() && !matches!(method, "GET" | "HEAD");
@@ -61,17 +67,19 @@ impl ExternalRequests {
         ]);
         if handled.is_configured_error {
             record.fields.insert("status".into(), handled.status.into());
+            // A refused request changes nothing, so its retries must not count as duplicates.
             if requests.iter().all(|(_, other)| *other != record) {
                 requests.push((None, record));
             }
             return;
         }
         let query = request.query.as_deref().unwrap_or_default();
-        let url = matches!(method, "PUT" | "DELETE").then(|| format!("{}?{query}", request.path));
+        let idempotent_url =
+            matches!(method, "PUT" | "DELETE").then(|| format!("{}?{query}", request.path));
         // A `POST` to a route with `write: true` counts even if a later one replaces its value.
         let stored_key = handled.stored_key.as_ref();
-        let key = stored_key.filter(|_| url.is_some() || !handled.is_write);
-        let resource = key.cloned().or(url);
+        let key = stored_key.filter(|_| idempotent_url.is_some() || !handled.is_write);
+        let resource = key.cloned().or(idempotent_url);
         requests.retain(|(other, _)| other.is_none() || *other != resource);
         match key {
             // Deleting a key that the system wrote itself leaves nothing behind.

@@ -42,22 +42,23 @@ impl IdleReport {
                 reason,
             )
         };
+        // Collect these first, so that the coordinator is not locked while the history is.
         let reasons: Vec<_> = reasons.into_iter().map(invisible).collect();
         self.coordinator.history().read(|entries| {
             let index = HistoryIndex::new(&self.manifest, entries);
             reasons
                 .into_iter()
                 .map(|(invisible, reason)| {
-                    let finished_at = finished_at(&index, &reason);
+                    let finish_seq = finished_at(&index, &reason);
                     let mut details = describe_details(&self.manifest, &index, &reason);
-                    if let Some(finished_seq) = finished_at {
+                    if let Some(finish_seq) = finish_seq {
                         let _ = write!(
                             details,
-                            "; the message finished (history: {finished_seq}) but was never deleted or \
+                            "; the message finished (history: {finish_seq}) but was never deleted or \
                              released"
                         );
                     }
-                    let visible_in = match finished_at {
+                    let visible_in = match finish_seq {
                         Some(_) => None,
                         None => self.time_until_visible(&index, &reason, &invisible),
                     };
@@ -71,7 +72,7 @@ impl IdleReport {
                     ExplainedReason {
                         details,
                         reason,
-                        is_finished_but_held: finished_at.is_some(),
+                        is_finished_but_held: finish_seq.is_some(),
                         awaits_queue_timeout: visible_in.is_some(),
                     }
                 })
@@ -90,6 +91,7 @@ impl IdleReport {
     ) -> Option<Duration> {
         match reason {
             Reason::InFlight { owner, receipt, .. } => {
+                // Until the owner polls again, it may still be working on the message.
                 let has_polled = index.has_polled_since(owner, index.delivery(receipt)?.position);
                 let delivery = invisible.first().filter(|_| has_polled)?;
                 self.remaining_timeout(index, delivery)
@@ -100,13 +102,16 @@ impl IdleReport {
                 delayed,
                 ..
             } => {
-                let known = i64::try_from(invisible.len()).is_ok_and(|known| known >= *in_flight);
+                // An in-flight message that is not in `invisible` may still be waiting for a
+                // process.
+                let are_all_known =
+                    i64::try_from(invisible.len()).is_ok_and(|known| known >= *in_flight);
                 let remaining = invisible
                     .iter()
                     .map(|one| self.remaining_timeout(index, one));
                 let remaining: Vec<Duration> = remaining.collect::<Option<_>>()?;
                 let latest = remaining.into_iter().max().unwrap_or_default();
-                (known && in_flight + delayed > 0).then_some(latest)
+                (are_all_known && in_flight + delayed > 0).then_some(latest)
             }
             _ => None,
         }

@@ -243,6 +243,7 @@ impl Correlator {
         faults: &mut Faults,
     ) -> Vec<LateHit> {
         let mut late = Vec::new();
+        // Resolving a record can reveal more IDs, which makes further records due.
         while let Some(number) = self.deferred.pop_due() {
             late.extend(self.resolve_one(terminal_stages, activity, faults, number));
         }
@@ -301,6 +302,7 @@ impl Correlator {
         if messages.is_empty() {
             fallback_ids = unknown(&subject.inherited);
             if let [only] = self.journal.peek_in_flight(&call.caller).as_slice() {
+                // The delivery's message is unknown, but resolving it later resolves this call too.
                 fallback_ids.push(IdCandidate::Exact(only.message_id.clone()));
             }
         }
@@ -320,6 +322,7 @@ impl Correlator {
             tracing::trace!(call = %call.id, %message, "presumed the message of a call");
         }
         let others = outstanding.len() - outstanding.intersection(&messages).count();
+        // A statement that wrote N rows cannot belong to more than N messages.
         let rows_left = match subject.effect {
             Effect::Rows(rows) => usize::try_from(rows)
                 .unwrap_or(usize::MAX)
@@ -456,6 +459,7 @@ impl Correlator {
         if call.caller.incarnation().is_none() || !self.manifest.follows_generated_ids() {
             return;
         }
+        // A value that appears before the first submission is recorded as belonging to no message.
         if message.is_some() || !self.has_submission {
             let texts = call.request.inner().searchable_texts();
             let values = texts.iter().flat_map(|text| generated_ids(text));
@@ -857,6 +861,7 @@ impl Correlator {
         self.record_late_hits(faults, &found, undecided);
         tracing::debug!(record = number, messages = ?found, "resolved a deferred record");
         self.deferred.add_resolution(number, found);
+        // One statement can hit a stage for several messages, whose IDs become known one by one.
         let is_finished = deferred.entries.is_empty()
             || (by_own_id && !matches!(deferred.kind, RecordKind::StageHit { .. }));
         if is_finished {
@@ -895,6 +900,7 @@ impl Correlator {
         let entry = if by_own_id {
             deferred.entries.pop_front()?
         } else {
+            // Leave the entry waiting, so that an own ID can still correct it.
             deferred.guessed = Some(message.clone());
             *deferred.entries.front()?
         };
@@ -918,6 +924,7 @@ impl Correlator {
                         message: message.clone(),
                     });
                 }
+                // A hit that was already checked for this message's faults must not count twice.
                 (reported.as_ref() != Some(message)).then(|| (stage, message.clone(), incarnation))
             }
             RecordKind::QueueMessage {

@@ -74,6 +74,8 @@ impl Unattributed {
         group.all.push(ids.clone());
         group.callers.insert(caller);
         if group.samples.len() >= MAX_SAMPLES {
+            // Early samples may only have been waiting for their job ID. They must not crowd out
+            // the traffic that will be reported.
             group
                 .samples
                 .retain(|sample| is_uncorrelated(&sample.ids, known));
@@ -100,6 +102,7 @@ impl Unattributed {
                 .iter()
                 .filter(|ids| is_uncorrelated(ids, known))
                 .count();
+            // One correlated call shows that the service's selectors work.
             if count == 0 || (*kind == TrafficKind::Called && self.correlated.contains(dependency))
             {
                 continue;

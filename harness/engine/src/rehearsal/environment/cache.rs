@@ -73,6 +73,7 @@ impl Cache {
             );
             let name = hex(&Sha256::digest(format!("{key:?}")));
             let lock = File::create(directory.join(LOCK))?;
+            // Evict first, because this run's own shared lock would prevent it.
             remove_entries(&directory, MAX_ENTRIES)?;
             lock.lock_shared()?;
             io::Result::Ok((directory.join(name), inputs_digest, lock))
@@ -123,6 +124,8 @@ impl Cache {
             io::Error::other("the harness cannot see which files the commands read")
         })?;
         let used = UsedFiles::new(files, &self.inputs.root, run.as_str(), self.opened)?;
+        // The entry's name was computed before the commands ran, and must still describe their
+        // inputs.
         if self.inputs.digest()? != self.inputs_digest {
             return Err(io::Error::other("its `inputs` changed during `prepare`"));
         }
@@ -141,6 +144,7 @@ impl Cache {
                 return Err(error);
             }
         }
+        // Eviction does nothing while any shared lock is held, including this one.
         self.lock.unlock()?;
         let directory = self.entry.parent().expect("an entry is in the cache");
         remove_entries(directory, MAX_ENTRIES).map(drop)
@@ -178,6 +182,7 @@ fn remove_entries(directory: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
     let mut kept = 0;
     let mut removed = Vec::new();
     for path in entries {
+        // An extension marks an unfinished entry. Its writer is gone, since no run holds the lock.
         if kept < keep && path.extension().is_none() && age(&path) <= MAX_AGE {
             kept += 1;
         } else {
@@ -299,6 +304,7 @@ fn list(
 fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
     let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+    // Digests depend on the order, which `read_dir` leaves open.
     paths.sort();
     Ok(paths)
 }

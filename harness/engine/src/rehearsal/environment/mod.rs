@@ -2,6 +2,9 @@
 //!
 //! The servers keep running between rehearsals. Each rehearsal only needs a new database and new
 //! queues on those servers, which takes milliseconds.
+//!
+//! The *library* in this module is the shared library that is preloaded into processes, for example
+//! to let them skip time.
 
 mod cache;
 mod command;
@@ -225,6 +228,7 @@ impl Environment {
         }
         let mut redirects = Redirects::new(&self.network, false)?;
         if cache.is_ok() {
+            // A cache entry is valid only while the files that the commands used stay the same.
             redirects.note_files();
         }
         // The cache has only databases, whose rows could then refer to objects that are gone.
@@ -330,6 +334,7 @@ impl Environment {
             .unwrap_or_else(PoisonError::into_inner)
             .take();
         if let Some(guard) = guard {
+            // This comes last, because it reports anything that is still running as a leftover.
             let swept = guard.finish().await;
             let removed = |leftover| format!("{leftover} (now removed)");
             errors.extend(swept.killed.into_iter().map(removed));
@@ -395,6 +400,7 @@ impl Environment {
     ) -> Result<(), EnvironmentError> {
         for name in self.manifest().dependencies.keys() {
             let server = self.servers.server_for(name, provision_request).await?;
+            // Store the server before the steps that can fail, so that the caller releases it too.
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
             // The data of an external or containerized server cannot be copied, so its dedicated
             // replacement is prepared again. That needs a template database. Otherwise the
@@ -555,6 +561,8 @@ async fn start(
         .await
         .map_err(EnvironmentError::Driver)?;
     let opening = async {
+        // The proxies' certificate must name the address at which the driver's processes reach
+        // them.
         let created = servers
             .encryption
             .create_authority(driver.host_address(), registry);

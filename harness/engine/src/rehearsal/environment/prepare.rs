@@ -72,6 +72,7 @@ impl Preparation<'_> {
         log: &str,
     ) -> Result<bool, EnvironmentError> {
         let mut provided = Provided::default();
+        // Do not return on an error. The proxies and leases must be released in any case.
         let mut result = self.provide(replacement, &mut provided).await;
         for (command, number) in self.manifest.prepare.iter().zip(1..) {
             if result.is_ok() {
@@ -124,6 +125,7 @@ impl Preparation<'_> {
                 .iter()
                 .flat_map(|command| self.manifest.given_to(command))
                 .any(|given| given == name);
+            // The processes of the system are not running yet, so they cannot provide anything.
             if !has_address && !is_given || matches!(dependency.provide, Provide::Process { .. }) {
                 continue;
             }
@@ -203,6 +205,7 @@ impl Preparation<'_> {
                 .stubs
                 .insert(name.clone(), Arc::new(stub.map_err(failed)?));
         }
+        // Store the server first, so that `run` releases it even if the lease fails.
         leases.push((name.clone(), self.servers.server_for(name, &request).await?));
         let (_, provided) = leases.last_mut().expect("a lease was just added");
         self.servers.lease(name, &request, provided).await?;

@@ -7,6 +7,10 @@
 //! | A port that the harness or a process of the rehearsal has opened | That port |
 //! | An entry of `network.allow` | The real server |
 //! | Any other | Nowhere, and it is reported |
+//!
+//! A run is *observing* when `rehearse init` uses it to discover addresses. Undeclared connections
+//! then go to an *observer*, which guesses their protocol. Each use of an undeclared address is a
+//! *sighting*.
 
 mod sightings;
 
@@ -256,6 +260,7 @@ impl Network {
                 .processes
                 .values()
                 .filter(|other| other.fixed_port == Some(port));
+            // `localhost:PORT` would be ambiguous if several processes asked for that port.
             if owners.count() == 1 {
                 table
                     .entries

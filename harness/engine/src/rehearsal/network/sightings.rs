@@ -120,6 +120,7 @@ impl Observer {
 async fn read_opening(client: &mut TcpStream) -> Opening {
     let mut start = [0; 2048];
     let mut read = timeout(SILENCE, client.read(&mut start)).await;
+    // An SMTP client says nothing until the server has greeted it.
     if read.is_err() && client.write_all(b"220 rehearsal ESMTP\r\n").await.is_ok() {
         read = timeout(SILENCE, client.read(&mut start)).await;
     }
@@ -131,13 +132,16 @@ fn classify(start: &[u8]) -> Opening {
     let first_line = text.lines().next().unwrap_or_default();
     Opening::Known(match start {
         [] => return Opening::Nothing,
+        // A handshake record, and the major version that all versions of TLS put on the wire.
         [0x16, 0x03, ..] => return Opening::Tls,
         // A length, and then the request for encryption or version 3.
         [0, 0, _, _, 0x04, 0xd2, 0x16, ..] | [0, 0, _, _, 0, 3, 0, ..] => "postgres",
+        // A command is an array, which starts with `*` and its length.
         [b'*', b'1'..=b'9', ..] => "redis",
         // The other versions are AMQP 1.0, which is a different protocol.
         [b'A', b'M', b'Q', b'P', 0, 0, 9, ..] | [b'A', b'M', b'Q', b'P', 1, 1, ..] => "amqp",
         _ if text.starts_with("ehlo") || text.starts_with("helo") => "smtp",
+        // SQS and S3 use HTTP, so they must be recognized before it.
         _ if text.contains("x-amz-target: amazonsqs") || text.contains("/sqs/aws4_request") => {
             "sqs"
         }

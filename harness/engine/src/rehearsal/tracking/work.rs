@@ -70,37 +70,38 @@ impl WorkTracker {
         if self.submissions == 0 && self.idle_calls.len() < MAX_CALLS {
             self.idle_calls.insert(hash);
         }
-        let work = self.processes.entry(process.clone()).or_default();
-        if work.repetitions.len() >= MAX_CALLS {
-            work.repetitions.clear();
+        let tracked = self.processes.entry(process.clone()).or_default();
+        if tracked.repetitions.len() >= MAX_CALLS {
+            tracked.repetitions.clear();
         }
-        let count = work.repetitions.entry(hash).or_default();
+        let count = tracked.repetitions.entry(hash).or_default();
         *count += 1;
         // If the harness sees no deliveries to a process, each message can explain one call.
-        let explained = if work.has_received {
+        // Otherwise each delivery resets the counts, so only the latest message explains one.
+        let explained = if tracked.has_received {
             1
         } else {
             self.submissions
         };
         if has_id || *count <= explained && !self.idle_calls.contains(&hash) {
-            work.open.insert(id);
-            work.latest = Some(Work::now(seq));
+            tracked.open.insert(id);
+            tracked.latest = Some(Work::now(seq));
         }
     }
 
     pub(crate) fn record_reply(&mut self, process: &Incarnation, id: CallId, seq: u64) {
-        if let Some(work) = self.processes.get_mut(process)
-            && work.open.remove(&id)
+        if let Some(tracked) = self.processes.get_mut(process)
+            && tracked.open.remove(&id)
         {
-            work.latest = Some(Work::now(seq));
+            tracked.latest = Some(Work::now(seq));
         }
     }
 
     pub(crate) fn record_delivery(&mut self, process: &Incarnation, seq: u64) {
-        let work = self.processes.entry(process.clone()).or_default();
-        work.has_received = true;
-        work.repetitions.clear();
-        work.latest = Some(Work::now(seq));
+        let tracked = self.processes.entry(process.clone()).or_default();
+        tracked.has_received = true;
+        tracked.repetitions.clear();
+        tracked.latest = Some(Work::now(seq));
     }
 
     pub(crate) fn latest_work(&self, process: &Incarnation) -> Option<Work> {
