@@ -1,5 +1,9 @@
 //! The state that a test must end in. It consists of one *template* per record of the fault-free
 //! runs, which has a pattern for each leaf.
+//!
+//! An *item* is one record, such as a row, a key or a request. A *leaf* is a single value in it. A
+//! leaf is *masked* if its pattern accepts more than one value, as for a generated ID. A
+//! *tombstone* is an item that stands for a removed record.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -147,6 +151,7 @@ impl Expected {
     ) -> Result<Self, Vec<Difference>> {
         let changes: Vec<[Vec<Item>; 2]> = runs.iter().map(|run| filter.changes(run)).collect();
         let lost = changes.iter().map(|[_, lost]| lost.clone());
+        // Subtracting twice gives the intersection, with duplicates counted.
         let consumed = lost.reduce(|one, other| subtract(&one, &subtract(&one, &other)));
         let consumed = consumed.unwrap_or_default();
         let unordered = Unordered::find(&changes);
@@ -199,6 +204,7 @@ impl Expected {
         });
         let has_changed = !items.is_empty() || !lost.is_empty();
         let unconsumed = subtract(&self.consumed, &lost);
+        // These items should be gone. Add them to the comparison, although they have not changed.
         items.extend(unconsumed.iter().cloned());
         let (chosen, damaged): (Vec<Item>, Vec<Item>) = subtract(&lost, &self.consumed)
             .into_iter()
@@ -218,6 +224,7 @@ impl Expected {
             None => (Vec::new(), expiring.iter().collect()),
         };
         // Work that was done too often is not work that remains to be done.
+        // The differences of the extra items come last, so pair the two lists from the end.
         let leftovers = extra.into_iter().rev().zip(differences.iter().rev());
         let leftovers: Vec<&Item> = leftovers
             .filter(|(item, difference)| {
@@ -261,6 +268,8 @@ impl Expected {
         let mut differences = Vec::new();
         for item in &extra {
             let fits = |template: &&Template| template.matches(item, period).is_some();
+            // An item that fits a template which is already taken is a duplicate, and must not be
+            // reported as a wrong version of another record.
             let is_copy = !missing.iter().any(fits) && matching.templates.iter().any(fits);
             let closest = missing.iter().enumerate().filter_map(|(index, template)| {
                 let paths = template.mismatches(item, period, &matching.bound);
@@ -311,6 +320,8 @@ impl Expected {
         Change {
             expected: match pattern {
                 None => Expectation::Absent,
+                // The value fits by itself, so it must disagree with another use of the same
+                // variable.
                 Some(_) if has_right_form => Expectation::Linked,
                 Some(Pattern::Exact(value)) => Expectation::Value(value.clone()),
                 Some(pattern) if pattern.is_time() => Expectation::Time {
@@ -533,6 +544,7 @@ impl<'t, 'i> Matching<'t, 'i> {
         for (index, item) in items.iter().enumerate().rev() {
             by_value.entry(item).or_default().push(index);
         }
+        // Match exact templates first, so that a wildcard cannot take their only item.
         let mut remaining = templates.clone();
         remaining.retain(|template| {
             let equal = by_value.get_mut(&template.example);
@@ -602,6 +614,7 @@ impl<'t, 'i> Matching<'t, 'i> {
                 times.extend(time(&template.example).zip(time(item)));
             }
         }
+        // Ties are sorted by their actual time, so they never count as reordered.
         times.sort_by(|one, other| one.0.total_cmp(&other.0).then(one.1.total_cmp(&other.1)));
         !times.is_sorted_by_key(|(_, actual)| *actual)
     }
@@ -631,6 +644,7 @@ fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference
         let unstable = example.leaves.keys().find(|path| {
             let values = samples(index, path);
             may_be_outcome(&values)
+                // A boolean cannot take a third value, so more runs would show nothing.
                 && (runs.len() >= CONCLUSIVE_RUNS || values.iter().all(|value| value.is_boolean()))
         });
         let mut others = counterparts.iter().map(|items| items[index]);
@@ -687,6 +701,7 @@ fn is_plain(value: &Value) -> bool {
 fn counterparts<'o>(items: &[Item], others: &'o [Item]) -> Result<Vec<&'o Item>, Vec<Difference>> {
     let mut free: Vec<&Item> = others.iter().collect();
     let mut take = |choose: &dyn Fn(&[&Item]) -> Option<usize>| Some(free.remove(choose(&free)?));
+    // Pair equal items first, so that a merely similar item cannot take their partner.
     let equal = items.iter();
     let equal = equal.map(|item| take(&|free| free.iter().position(|other| *other == item)));
     let mut found: Vec<Option<&Item>> = equal.collect();
@@ -758,6 +773,8 @@ fn unlink_shared_values(templates: &mut [Template], run: &State, later: &State) 
     }
 }
 
+/// Returns whether a value has gone past the expected one or stopped short of it, seen from
+/// `initial`. If a balance should fall from 100 to 90, then 80 is too much and 95 is too little.
 fn direction(
     initial: Option<&Value>,
     expected: Option<&Value>,

@@ -410,6 +410,7 @@ impl Flow {
     pub(crate) fn quote(&self, call: &FlowCall) -> String {
         let name = short_name(&call.call);
         let own = self.calls_of(call.process.as_str());
+        // Compare addresses, because a flow can contain equal calls. `call` must point into `self`.
         let earlier = own.take_while(|other| !std::ptr::eq(*other, call));
         let is_alike = |other: &&FlowCall| {
             (other.kind == CallKind::Read) == (call.kind == CallKind::Read)
@@ -457,6 +458,7 @@ impl Flow {
             let by = hit.incarnation.clone();
             Some((hit.at, Event::Fault { by, part }))
         });
+        // The limit applies only to calls, so that a late fault is still shown.
         let mut events: Vec<_> = calls.take(MAX_EVENTS).chain(faults).collect();
         events.sort_by_key(|(at, _)| *at);
         events.into_iter().map(|(_, event)| event).collect()

@@ -90,6 +90,7 @@ impl ProcessCalls {
                 seen.insert(digest);
             }
         }
+        // An open call is recorded again and again until it is answered, but must count once.
         if call.id > occurrences.latest_id {
             occurrences.count += 1;
             let previous = occurrences.latest[1];
@@ -229,6 +230,8 @@ impl Routine {
                 .into_iter()
                 .flat_map(|seen| &seen.values);
             for (digests, seen) in constant.iter_mut().zip(seen) {
+                // Values that differ in another process without work cannot tell idle calls from
+                // work.
                 digests.take_if(|digests| !seen.is_subset(digests));
             }
         }
@@ -260,6 +263,7 @@ impl Routine {
                 2 * routine.longest_pause + SLACK
             };
             let expected = match incarnation.start {
+                // Starts are numbered from 1, so any other number is a restart.
                 1 => &routine.startup,
                 _ => &routine.restart,
             };

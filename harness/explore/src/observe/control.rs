@@ -8,6 +8,11 @@
 //!
 //! The first two serve all workloads. The idle run lasts as long as the longest fault-free run, so
 //! it shows every periodic call that they make.
+//!
+//! The *routine* is the set of calls that the processes make without any work. A *load* is the kind
+//! and number of messages that a run submits. *Late work* is work that a message causes only after
+//! the system has fallen silent, such as a delayed job. A *variant* selects where the database
+//! sequences start, so that generated IDs differ between two runs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,6 +138,7 @@ fn first_runs(context: &Context, load: &Load) -> [Serial; 2] {
             .iter()
             .any(|fault| !fault.stops_process())
     {
+        // Both runs need the next message. The first needs another, as in `plain_runs`.
         runs[0].extra = 2;
         runs[1].extra = 1;
     }
@@ -233,8 +239,10 @@ struct Observer<'a> {
     has_failed: Cell<bool>,
 }
 
+/// What the restart run has done while it skipped time without any message.
 #[derive(Default)]
 struct Aging {
+    /// How much time it has skipped.
     age: Duration,
     calls: Vec<AnsweredCall>,
     /// The work that a system has without any message, such as the next run of a recurring job.
@@ -285,6 +293,7 @@ impl Observer<'_> {
 
     /// Returns the states of the restart run.
     async fn restart(&self) -> Result<Vec<State>, RehearsalError> {
+        // Hold the lock throughout, because `find_late_work` skips time in the same deployment.
         let mut aging = self.aging.lock().await;
         let graceful = self
             .context
@@ -318,6 +327,9 @@ impl Observer<'_> {
         Some(result)
     }
 
+    /// Makes the two fault-free runs of `load`, and searches the first for late work. Starts over
+    /// without the optional messages if there is late work, or if those messages may have caused a
+    /// failure.
     async fn run_pair(
         &self,
         load: &Load,
@@ -334,6 +346,7 @@ impl Observer<'_> {
             self.longest_run
                 .update(|longest| longest.max(deployments[0].now() - began));
         };
+        // The idle run follows this length, and has to keep up while these runs are in progress.
         let keep_recording = async {
             loop {
                 record_length();
@@ -346,10 +359,10 @@ impl Observer<'_> {
         };
         record_length();
         let mut late = None;
-        let mut has_gone_on = false;
+        let mut has_extra_messages = false;
         if let Ok(finished) = &mut results {
             finished[0].has_aged = true;
-            has_gone_on = !finished[1].later.is_empty();
+            has_extra_messages = !finished[1].later.is_empty();
             let pace = Pace {
                 observe: runs[0].observe,
                 longest_pause: finished[0].longest_pause(context),
@@ -361,10 +374,11 @@ impl Observer<'_> {
         }
         let results = end_all(context.manifest(), deployments, results).await;
         // A failure at an extra message only rules out the tests that need one.
-        if late.is_none() && !(results.is_err() && has_gone_on) {
+        if late.is_none() && !(results.is_err() && has_extra_messages) {
             return results;
         }
         let mut runs = plain_runs(context, load);
+        // The first pair's states were read before any late work, so the new pair must wait for it.
         for run in &mut runs {
             run.late
                 .extend(late.clone().map(|late| (load.kind.clone(), late)));
@@ -381,12 +395,12 @@ impl Observer<'_> {
         pace: Pace,
     ) -> Result<Option<LateWork>, RehearsalError> {
         let manifest = self.context.manifest();
-        let silent = deployment.now();
+        let silent_since = deployment.now();
         let find = |idle: &[AnsweredCall]| {
             let mut calls = deployment.calls().answered.clone();
             // A long wait forgets the frequent calls, so `idle` lacks them.
             calls.retain(|call| !self.context.routine().is_idle_reply(call));
-            LateWork::find(manifest, &calls, idle, silent)
+            LateWork::find(manifest, &calls, idle, silent_since)
         };
         let mut late = None;
         let mut age = Duration::ZERO;
@@ -397,6 +411,8 @@ impl Observer<'_> {
             let has_skipped = deployment.skip_until(length, pace, || false).await;
             age += length;
             let mut aging = self.aging.lock().await;
+            // The suspected calls may come from time alone. Bring the system without messages to
+            // the same age, to see whether it makes them too.
             if aging.age < age && find(&aging.calls).is_some() {
                 let known = self.restart.calls().answered.len();
                 self.restart
@@ -414,6 +430,8 @@ impl Observer<'_> {
                 .iter()
                 .any(|reason| !aging.pending.contains(reason))
                 || late.is_none() && deployment.activity(|activity| activity.has_silent_process());
+            // A round without new calls is not enough while a job is pending or a timer may still
+            // fire.
             if !has_skipped || late == previous && !may_work && age >= MIN_SEARCH {
                 break;
             }
@@ -424,7 +442,7 @@ impl Observer<'_> {
             self.publish();
         } else {
             let mut calls = deployment.calls().answered.clone();
-            calls.retain(|answered| answered.call.began > silent);
+            calls.retain(|answered| answered.call.began > silent_since);
             self.afterward.replace(calls);
         }
         Ok(late)

@@ -1,4 +1,8 @@
 //! The list of tests: which fault to inject at which crash point.
+//!
+//! A *crash point* is the moment before a call or after its reply. Its `reply` is `None` in the
+//! first case. Points at which a fault has the same result form a *group*, which needs only one
+//! test. A *gap* tells the user what the plan cannot test.
 
 pub(crate) mod race;
 pub(crate) mod selection;
@@ -108,6 +112,7 @@ impl TestPlan {
         }
         let mut seen = Vec::new();
         coverage.gaps.retain(|gap| {
+            // Each kind of message adds its own gaps, but a fault needs to apply to only one kind.
             let is_applicable = tests
                 .iter()
                 .any(|test| *gap == Gap::NotApplicable(test.fault));
@@ -447,8 +452,10 @@ pub(crate) fn second_faults_of_race(
 
 /// Orders pairs of faults randomly, but with the calls that only recovery makes first.
 pub(crate) fn order_pairs(mut pairs: Vec<(bool, TestCase)>, seed: u64) -> Vec<TestCase> {
+    // The incoming order can depend on timing. Sort first, so that the seed alone decides.
     pairs.sort_by_cached_key(|(_, test)| test.key());
     pairs.shuffle(&mut StdRng::seed_from_u64(seed));
+    // This sort is stable, so each half stays shuffled.
     pairs.sort_by_key(|(is_recovery_only, _)| !is_recovery_only);
     pairs.into_iter().map(|(_, test)| test).collect()
 }
@@ -817,6 +824,7 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns a test at the first point of `group`, which stands for the other points too.
     fn at_call(&self, group: &[&CrashPoint]) -> TestCase {
         let location = |point: &&CrashPoint| point.location(self.known);
         TestCase {

@@ -45,6 +45,7 @@ impl Access {
                 // A statement in an open transaction is not durable yet, but it is a write.
                 let mut statements = sql.split("; ").filter(|statement| !statement.is_empty());
                 if statements.clone().any(calls_function) {
+                    // The statement does not show which tables a function reads or writes.
                     (None, true)
                 } else {
                     (Some(tables(sql)), statements.any(may_write))
@@ -102,6 +103,7 @@ fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
 fn actor<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<(&'f FlowCall, Vec<&'f FlowCall>)> {
     let mut calls = flow.up_to(point)?;
     let held = calls.pop()?;
+    // One process can run several jobs of a flow, and each delivery starts a new actor.
     let start = calls.iter().rposition(|call| call.kind.is_delivery());
     Some((held, calls.split_off(start.unwrap_or_default())))
 }

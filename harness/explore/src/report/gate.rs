@@ -3,6 +3,9 @@
 //!
 //! The gate fails if damage is new or has grown. It also fails if the exploration can see less than
 //! before, because a bug could then hide in the part that it no longer sees.
+//!
+//! A *trigger* is the fault, or pair of faults, under which damage occurs. Its *extent* says how
+//! large the damage is, and between which calls the fault causes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -217,6 +220,7 @@ impl AcceptedFindings {
                 ));
                 (Status::Known, entry.reason.clone().unwrap_or_default())
             } else {
+                // The resemblance is only a hint, so the damage still fails the gate.
                 let renamed = take(&mut gone, |entry| entry.resembles(key));
                 let detail =
                     |entry: &Entry| format!("if it was only renamed, it replaces {}", entry.key());
@@ -393,6 +397,8 @@ impl AcceptedFindings {
         let mut entries: BTreeMap<DamageKey, Entry> = BTreeMap::new();
         for entry in &self.findings {
             let mut entry = entry.clone();
+            // Only an exhaustive run may shrink an accepted extent, so only its triggers start
+            // afresh.
             entry
                 .faults
                 .retain(|trigger, _| !run.is_exhaustive(&entry.process, *trigger));
@@ -412,6 +418,7 @@ impl AcceptedFindings {
                 let extent = entry.faults.entry(trigger).or_default();
                 extent.amount = extent.amount.max(new.amount);
                 extent.windows = extent.windows.max(new.windows);
+                // A shard has only some of the tests, so it cannot tell where a window ends.
                 if run.is_exhaustive(&key.process, trigger) {
                     extent.bounds = new.bounds;
                     extent.inside = new.inside;

@@ -1,4 +1,8 @@
 //! The sentences that describe a finding.
+//!
+//! A finding has a title, a cause and a fix. They are built from the *flow* (the calls that one
+//! message causes without faults), the *window* (consecutive tests in which one kind of fault
+//! causes the same damage) and the *shape* (a common kind of bug, such as a lost update).
 
 use rehearsal_checker::check::Rule;
 use rehearsal_core::normalized::Signature;
@@ -73,6 +77,7 @@ fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) ->
     if difference.store_kind == StoreKind::Requests {
         let call = flow.calls.iter().find(|call| call.writes(difference));
         let request = match call.map(|call| &call.call.signature) {
+            // A service speaks HTTP or SMTP, and only SMTP calls are actions.
             Some(Signature::Action { .. }) => "a mail".to_owned(),
             Some(signature) => format!("the request `{signature}`"),
             None => format!("a request to `{}`", difference.address),
@@ -91,6 +96,7 @@ fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) ->
         (Missing, StoreKind::Queue) => format!("a message to `{state}` is lost"),
         (Missing, StoreKind::Schema) => format!("`{state}` is never created"),
         (Missing, StoreKind::Objects) => format!("the object `{state}` is lost"),
+        // The S3 store lists unfinished multipart uploads under this name.
         (Duplicate | Unexpected, StoreKind::Objects) if state.ends_with("/.uploads") => {
             "an unfinished upload is left behind".to_owned()
         }
