@@ -1,4 +1,8 @@
 //! Converts the services of a Compose file to dependencies, processes and `prepare` commands.
+//!
+//! Compose does not say what a service is for. The function `role` guesses that from the service's
+//! name, command and image, and from how the others refer to it. Anything that cannot be converted
+//! becomes a note or a to-do in the draft of the manifest.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -61,6 +65,7 @@ pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &m
         draft,
         images: IndexMap::new(),
     };
+    // Replaced services come last, so that they find the real server and do not add a second one.
     let (replaced, others): (Vec<_>, Vec<_>) = roles
         .iter()
         .partition(|entry| matches!(entry.1, Role::Replaced(_)));
@@ -110,6 +115,7 @@ pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &m
             }
         }
     }
+    // This needs the addresses of all databases, which are complete only now.
     for (service, command) in preparations {
         add_preparation(draft, service, command);
     }
@@ -221,6 +227,7 @@ impl Converter<'_> {
         let mut files = BTreeSet::new();
         for path in mounts.filter_map(|(_, path)| path.as_ref()) {
             let entries = fs::read_dir(path).into_iter().flatten().flatten();
+            // The mount can be a directory or a single file.
             let paths = entries.map(|entry| entry.path()).chain([path.clone()]);
             files.extend(paths.filter(|path| path.is_file()));
         }
@@ -267,6 +274,7 @@ impl Converter<'_> {
         {
             config.entrypoint.clear();
         }
+        // In Compose, setting `entrypoint` also discards the image's default command.
         let default_command = (!has_entrypoint).then_some(config.command);
         let mut args = service.entrypoint.clone().unwrap_or(config.entrypoint);
         args.extend(
@@ -382,6 +390,7 @@ impl Converter<'_> {
     /// Returns the image of a service, and adds the command that builds it.
     fn image(&mut self, name: &str, service: &Service) -> String {
         let mut services = self.compose.services.iter();
+        // Services with the same `build` share one tag, so that the image is built once.
         let first =
             services.find(|(_, other)| other.build == service.build && other.image.is_none());
         let image = service.image.clone().unwrap_or_else(|| {
@@ -526,6 +535,7 @@ fn role(compose: &Compose, name: &str) -> Role {
         role_by_image(name, service),
         values.find_map(|value| server_protocol(value, name)),
     ) {
+        // The image is unknown, but a URL shows that the service is used as a server.
         (Role::Process, Some(protocol)) => Role::Replaced(protocol),
         (Role::Dependency(protocol), None) if !is_needed && is_client(compose, name, protocol) => {
             Role::Skipped("it has the image of a server, but no service connects to it")
@@ -590,6 +600,7 @@ fn role_by_image(name: &str, service: &Service) -> Role {
         .as_ref()
         .and_then(from_dockerfile)
         .map(|config| config.base);
+    // A base that contains a build argument does not name an image yet.
     let base = base.filter(|base| !base.contains('$'));
     let image = base
         .as_deref()
@@ -604,6 +615,8 @@ fn role_by_image(name: &str, service: &Service) -> Role {
     } else {
         stem
     });
+    // The first match wins. Applications and tools precede servers, because a name such as
+    // `redis-exporter` contains that of a server.
     if has_word(stem, "worker consumer producer app api") {
         Role::Process
     } else if has_word(stem, TOOLS) || stem.ends_with("-ui") || has_word(name, "flower") {
@@ -638,6 +651,7 @@ fn dependency_order(services: &IndexMap<String, Service>) -> Vec<&str> {
             let mut needs = services[*name].depends_on.keys();
             !needs.any(|other| waiting.contains(&other.as_str()))
         };
+        // In a cycle no service is ready. Take the first, so that the loop ends.
         let next = waiting.iter().position(is_ready).unwrap_or(0);
         order.push(waiting.remove(next));
     }
