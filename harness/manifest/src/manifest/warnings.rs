@@ -1,5 +1,9 @@
 //! Warnings about valid but suspicious manifests, such as an unused setting or a queue without a
 //! consumer.
+//!
+//! These checks need several sections of the manifest at once. `unverified_totals` is the only one
+//! that returns errors. Each check takes the top-level YAML mapping as `table`, to find the line of
+//! the key that it reports.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
@@ -51,6 +55,7 @@ pub(crate) fn warnings<'n>(
             .used_placeholders
             .iter()
             .any(|used| used.starts_with(&prefix));
+        // A process can reach a dependency at its `address` without any placeholder.
         let declared = dependencies.get(&DependencyName::new(name));
         if !used && declared.is_none_or(|dependency| dependency.addresses.is_empty()) {
             warn(
@@ -156,9 +161,9 @@ fn unconsumed_queues<'d>(
     dependencies: &'d IndexMap<DependencyName, Dependency>,
     processes: &'d IndexMap<RoleName, Process>,
 ) -> impl Iterator<Item = &'d String> {
-    let found = dependencies.get(&DependencyName::new(dependency));
-    let queues = found.and_then(|found| Some(&found.config.get::<SqsConfig>()?.queues));
-    let consumed = move |queue: &&String| {
+    let entry = dependencies.get(&DependencyName::new(dependency));
+    let queues = entry.and_then(|declared| Some(&declared.config.get::<SqsConfig>()?.queues));
+    let has_consumer = move |queue: &&String| {
         let consumes = processes.values().flat_map(|process| &process.consumes);
         let mut consumes = consumes.filter(|(name, _)| name.as_str() == dependency);
         consumes.any(|(_, consumed)| consumed == *queue)
@@ -173,8 +178,8 @@ fn unconsumed_queues<'d>(
     };
     let all = queues.into_iter().flat_map(IndexMap::keys);
     let is_marked_unconsumed =
-        move |queue: &&String| found.is_some_and(|declared| declared.config.is_unconsumed(queue));
+        move |queue: &&String| entry.is_some_and(|declared| declared.config.is_unconsumed(queue));
     all.filter(move |queue| {
-        !consumed(queue) && !is_dead_letter(queue) && !is_marked_unconsumed(queue)
+        !has_consumer(queue) && !is_dead_letter(queue) && !is_marked_unconsumed(queue)
     })
 }

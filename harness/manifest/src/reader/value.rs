@@ -1,4 +1,7 @@
 //! Reads YAML values: scalars, lists, and mappings whose keys the user chooses.
+//!
+//! A reader that returns `None` has already reported the problem to `cx`, so its caller can go on
+//! and find more problems. `title` and `key_path` name the value in those reports.
 
 use indexmap::IndexMap;
 
@@ -110,13 +113,13 @@ fn stem(name: &str, noun: Noun) -> &str {
 fn is_valid_name(name: &str, noun: Noun) -> bool {
     let allows_spaces = noun.allows_spaces();
     // Allow `/` in stage names, because a stage's name can include the path of an HTTP request.
-    let path = noun == Noun::Stage;
+    let allows_slash = noun == Noun::Stage;
     let is_allowed = |c: char| {
         c.is_alphanumeric()
             || c == '-'
             || c == '_'
             || (allows_spaces && c == ' ')
-            || (path && c == '/')
+            || (allows_slash && c == '/')
     };
     let allowed = name.chars().all(is_allowed) && !name.contains("  ");
     let first = name.chars().next();
@@ -139,6 +142,7 @@ pub(crate) fn wrong_type<T>(
     expected: impl Into<Expected>,
 ) -> Option<T> {
     let span = match node.value {
+        // An omitted value has no text to highlight, so point at its key.
         Value::Null => node.anchor(),
         _ => node.span,
     };
