@@ -184,6 +184,7 @@ impl PgConnection {
     /// Forwards messages that the server sends between round trips.
     async fn forward_asynchronous(&mut self) -> Result<(), CloseReason> {
         while let Some((tag, body)) = self.next_frame()? {
+            // `S` is `ParameterStatus`, with which the server announces a changed setting.
             if tag == b'S' {
                 self.session
                     .on_parameter_status(&self.upstream.buffer[body]);
@@ -198,6 +199,7 @@ impl PgConnection {
         match frame::first(&self.upstream.buffer[start..], frame::is_server_tag) {
             Ok(Some((tag, length))) => {
                 self.scanned += length;
+                // `A` carries a `NOTIFY`, and `E` is `ErrorResponse`.
                 if tag == b'A' {
                     self.report_notify(&self.upstream.buffer[start + HEADER_LEN..self.scanned]);
                 }
@@ -243,6 +245,8 @@ impl PgConnection {
                 | RequestAction::ForwardWithBody(_) => {}
                 RequestAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
                 RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<SqlReply>() => {
+                    // The server never sees this segment, so forget the statements that it prepares
+                    // or closes.
                     self.session.names.undo_from(0);
                     return self.respond(round_trip, reply).await;
                 }
@@ -270,6 +274,7 @@ impl PgConnection {
             return Err(CloseReason::Client(reason));
         }
         if segment.end == SegmentEnd::Terminate {
+            // The server does not answer `Terminate`.
             self.outstanding = None;
             return Err(CloseReason::Terminated);
         }
@@ -330,6 +335,8 @@ impl PgConnection {
     ) -> Result<(), CloseReason> {
         round_trip.on_forward(&mut self.session);
         if let Some(call) = &call {
+            // Do this before the write, because another connection's scan can see the changes at
+            // once.
             self.watcher.on_forward(call);
         }
         self.outstanding = Some(Outstanding {
@@ -418,6 +425,8 @@ impl PgConnection {
                     self.copy.begin();
                     self.deliver().await?;
                 }
+                // Only rows (`DataRow` and `CopyData`) trigger this, because they do not show the
+                // outcome.
                 Progress::More
                     if matches!(tag, b'D' | b'd') && self.scanned > MAX_BUFFERED_REPLY =>
                 {
@@ -529,6 +538,7 @@ impl PgConnection {
             while let (false, Some((tag, body))) = (ready, self.next_frame()?) {
                 let body = &self.upstream.buffer[body];
                 match tag {
+                    // `BackendKeyData` has the server's PID and the secret for canceling a query.
                     b'K' => {
                         if let Some(pid) = body.first_chunk::<4>() {
                             let pid = i32::from_be_bytes(*pid);
@@ -536,11 +546,14 @@ impl PgConnection {
                         }
                         *key = Some(keys.add(Bytes::copy_from_slice(body)));
                     }
+                    // An authentication request.
                     b'R' => {
                         let request = body.to_vec();
                         Box::pin(self.answer_login_request(&request, login)).await?;
                     }
+                    // `ParameterStatus`.
                     b'S' => self.session.on_parameter_status(body),
+                    // `ReadyForQuery` ends the startup.
                     b'Z' => ready = true,
                     _ => {}
                 }
@@ -549,6 +562,7 @@ impl PgConnection {
             if ready {
                 return Ok(());
             }
+            // Passwords and SASL responses share the tag `p`.
             while let Some((b'p', length)) =
                 frame::first(&self.client.buffer, frame::is_client_tag)?
             {
@@ -577,6 +591,7 @@ impl PgConnection {
             return Ok(());
         }
         let mut earlier = self.take_scanned();
+        // Cut off the request itself, or the client would answer it too.
         earlier.truncate(earlier.len() - request.len() - HEADER_LEN);
         let Some(Login { user, password, .. }) = login else {
             frame::put(&mut earlier, b'R', |body| body.put_u32(CLEARTEXT));
@@ -614,6 +629,7 @@ impl PgConnection {
             match frame::first(&self.client.buffer, frame::is_client_tag)? {
                 Some((b'p', length)) if length > HEADER_LEN => {
                     let message = self.client.buffer.split_to(length).freeze();
+                    // The last byte is the terminating NUL.
                     return Ok(message.slice(HEADER_LEN..length - 1));
                 }
                 Some(_) => return Err(CloseReason::Client("did not send a password".to_owned())),
@@ -682,6 +698,8 @@ impl PgConnection {
         round_trip: &RoundTrip,
         reply: &SqlReply,
     ) -> Result<(), CloseReason> {
+        // A server that is already skipping to the next `Sync` would not answer the invalid
+        // statement.
         let failed = self.session.skipping;
         let open = self.session.transaction.status() == TransactionStatus::Open;
         if (open || round_trip.end == SegmentEnd::Flush) && !failed {
@@ -714,11 +732,14 @@ impl PgConnection {
     /// back.
     async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), CloseReason> {
         let mut bytes = BytesMut::new();
+        // A `Parse` of invalid SQL, with no parameter types.
         frame::put(&mut bytes, b'P', |body| {
             frame::put_text(body, INJECTED_ERROR_NAME);
             frame::put_text(body, INJECTED_ERROR_TEXT);
             body.put_u16(0);
         });
+        // End as the client did, with `Flush` (`H`) or `Sync` (`S`), so that the server is left in
+        // the state that the client expects.
         frame::put(
             &mut bytes,
             if end == SegmentEnd::Flush { b'H' } else { b'S' },
@@ -740,6 +761,7 @@ impl PgConnection {
     /// Closes the connections to the client and to the server. Returns a description of why they
     /// were closed.
     pub(super) async fn close(mut self, end: CloseReason) -> String {
+        // A client that is about to be killed must not see a disconnect, whatever its cause.
         let end = match end {
             CloseReason::Upstream(_) | CloseReason::Discarded(_)
                 if self.context.proxy.gate.is_closed() =>
@@ -794,6 +816,8 @@ impl PgConnection {
         {
             interceptor.on_event(ProxyEvent::Abandoned(call, Side::After));
         }
+        // Close only the write side. A forwarded call may still commit, so its reply must be
+        // recorded.
         upstream.shutdown().await;
         let mut late = outstanding.filter(|outstanding| outstanding.call.is_some());
         let last = late
@@ -883,6 +907,7 @@ fn not_postgres(malformed: &MalformedPg) -> CloseReason {
     CloseReason::Upstream(format!("does not speak PostgreSQL: {malformed}"))
 }
 
+// The codes at the start of an authentication request.
 const CLEARTEXT: u32 = 3;
 
 const MD5: u32 = 5;

@@ -26,6 +26,9 @@ pub(super) fn float8(value: f64) -> String {
 
 /// Formats a float with the fewest digits that preserve its value. Like the server, this function
 /// uses scientific notation if the exponent is less than -4 or at least `max_exponent`.
+///
+/// The server's limit is the number of decimal digits that the type always preserves, which is 6
+/// for `float4` and 15 for `float8`.
 fn format_shortest(
     nan: bool,
     infinite: bool,
@@ -69,6 +72,8 @@ pub(super) fn numeric(bytes: &[u8]) -> Option<String> {
         .chunks_exact(2)
         .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
         .collect();
+    // The header has four words. `sign` also encodes the special values, and `scale` is the number
+    // of decimal digits to print after the point.
     let (&[count, weight, sign, scale], groups) = words.split_first_chunk::<4>()?;
     if groups.len() != usize::from(count) || !bytes.len().is_multiple_of(2) {
         return None;
@@ -82,6 +87,7 @@ pub(super) fn numeric(bytes: &[u8]) -> Option<String> {
         0xf000 => return Some("-Infinity".to_owned()),
         _ => return None,
     };
+    // The format omits leading and trailing groups that are zero.
     let group = |power: i32| {
         usize::try_from(weight - power)
             .ok()
