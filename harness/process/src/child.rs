@@ -350,6 +350,7 @@ impl Child {
             pid: child.pid().as_raw(),
             started: child.started(),
         };
+        // On an error, dropping `child` kills the process, so none is left without a record.
         registry
             .register(&record)
             .map_err(|source| StartError::Record {
@@ -432,6 +433,7 @@ impl Shared {
     /// or exits.
     fn watch(&self, marker: Option<Marker>, pipes: &[Arc<LogPipe>]) {
         let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
+        // `WNOWAIT` leaves a zombie, which keeps the PID reserved until `kill_descendants` is done.
         let flags_without_reaping = WaitPidFlag::WEXITED
             | WaitPidFlag::WSTOPPED
             | WaitPidFlag::WCONTINUED
@@ -439,6 +441,8 @@ impl Shared {
         loop {
             match wait(flags_without_reaping) {
                 Ok(WaitStatus::Stopped(..)) => {
+                    // Consume the event, or the next wait would return it again. Do not block,
+                    // because the process may have resumed or exited in the meantime.
                     if let Ok(WaitStatus::Stopped(..)) =
                         wait(WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG)
                     {
@@ -458,6 +462,8 @@ impl Shared {
                 Ok(_) | Err(_) => break,
             }
         }
+        // Clean up before publishing the exit, so that a waiter finds no descendants and complete
+        // logs.
         self.kill_descendants(marker);
         for pipe in pipes {
             pipe.finish();
@@ -523,6 +529,9 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
 }
 
 /// Starts a process from a dedicated thread. The thread then watches the process until it exits.
+///
+/// The thread must outlive the process, because Linux sends the parent-death signal when the thread
+/// that started the process exits.
 async fn launch_watched<T>(
     launch: Launch,
     routes: Option<Routes>,
@@ -571,6 +580,7 @@ async fn launch_watched<T>(
 fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
     let file = program;
     let program = program.display();
+    // A missing directory gives the same error as a missing program, so rule it out first.
     if !directory.is_dir() {
         return format!(
             "its working directory {} does not exist",
