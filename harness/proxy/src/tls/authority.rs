@@ -126,6 +126,7 @@ impl Authority {
 /// Returns the authority's certificate and its signing key.
 fn create_root() -> Result<(CertificateDer<'static>, Issuer<'static, KeyPair>), rcgen::Error> {
     let mut root = certificate_params("rehearsal temporary CA", Vec::new())?;
+    // The path length 0 rules out intermediate authorities.
     root.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let key = KeyPair::generate()?;
@@ -189,6 +190,7 @@ fn java_key_store<'a>(certificates: impl Iterator<Item = &'a CertificateDer<'a>>
         &MAGIC_AND_VERSION[..],
         &u32::to_be_bytes(count),
         &entries,
+        // The place of the SHA-1 digest.
         &[0; 20],
     ]
     .concat()
@@ -196,6 +198,7 @@ fn java_key_store<'a>(certificates: impl Iterator<Item = &'a CertificateDer<'a>>
 
 fn pem(certificate: &CertificateDer<'_>) -> String {
     let mut text = "-----BEGIN CERTIFICATE-----\n".to_owned();
+    // 48 bytes make the 64 characters of a PEM line (RFC 7468).
     for line in certificate.chunks(48) {
         STANDARD.encode_string(line, &mut text);
         text.push('\n');

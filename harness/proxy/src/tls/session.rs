@@ -55,6 +55,8 @@ impl Session {
             finished: false,
         };
         loop {
+            // Write before the check, because the step that ends the handshake can leave output
+            // behind.
             write_plain(socket, &state.outgoing()).await?;
             if !state.connection.is_handshaking() {
                 return Ok(Self(Arc::new(Mutex::new(state))));
@@ -136,6 +138,7 @@ impl Session {
             }
             match state.receive(&mut &*SockRef::from(socket)) {
                 Ok(0) => return false,
+                // The bytes may be a message of TLS itself, so check again for plaintext.
                 Ok(_) => {}
                 Err(error) => return error.kind() == ErrorKind::WouldBlock,
             }
@@ -149,6 +152,7 @@ impl Session {
             let count = plain.chunk().len().min(MAX_RECORD_LEN);
             let record = self.state().seal(&plain.chunk()[..count])?;
             write_plain(socket, &record).await?;
+            // A canceled write never gets here, so `seal` then refuses every later record.
             self.state().is_mid_record = false;
             plain.advance(count);
         }
@@ -168,6 +172,7 @@ impl Session {
     /// Sends `close_notify`, if that can be done without waiting.
     pub(super) fn finish(&self, socket: &TcpStream) {
         let mut state = self.state();
+        // After a partial record, the peer would read the alert as the rest of that record.
         if !std::mem::replace(&mut state.finished, true) && !state.is_mid_record {
             state.connection.send_close_notify();
             let _ = socket.try_write(&state.outgoing());

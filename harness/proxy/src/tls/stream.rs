@@ -132,6 +132,8 @@ impl Stream {
         plain: &mut BytesMut,
         unsent: &mut BytesMut,
     ) -> io::Result<()> {
+        // Move everything before the first `await`, so that a cancellation cannot lose or repeat
+        // data.
         match &self.session {
             Some(session) => session.seal(plain, unsent)?,
             None => unsent.extend_from_slice(plain),
@@ -193,6 +195,8 @@ fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
         match socket.try_read_buf(buffer)? {
             count if (1..spare).contains(&count) => {
                 short = Some(count);
+                // `try_io` clears the readiness only for this error, so the count is returned
+                // separately.
                 Err(ErrorKind::WouldBlock.into())
             }
             count => Ok(count),
