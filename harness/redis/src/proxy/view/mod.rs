@@ -137,8 +137,10 @@ impl QueueView {
             return Vec::new();
         }
         let mut state = self.state();
+        // This comes first, or it would also finish the element that this very call has popped.
         let mut effects = self.finish_popped(&mut state, (caller, connection), request);
         effects.extend(self.apply(&mut state, (caller, call, connection), request, reply));
+        // `apply` has confirmed the pushes that took effect. Any that remain had no effect.
         state.undo(call);
         for effect in &effects {
             if let QueueEffect::Delivered(item, _) = effect {
@@ -370,6 +372,7 @@ impl QueueView {
             }
             return;
         }
+        // With `XX`, `ZADD` updates existing members and adds none.
         let only_known = command.option("XX").is_some();
         for (member, score) in command.zadd_members() {
             if !only_known || scores.by_member.contains_key(&member) {
@@ -502,6 +505,7 @@ impl QueueView {
         let is_only_pop = pops.count() == 1;
         let kept_texts =
             TextIndex::from_texts(kept.iter().flat_map(|kept| [&kept.name, &kept.value]));
+        // `kept_texts` has two texts for each member: its name and its value.
         let stored_as = |name: &Bytes| kept.get(usize::try_from(kept_texts.first(name)? / 2).ok()?);
         let reply_texts = LazyCell::new(|| TextIndex::from_texts(result.texts()));
         let queued = new.iter().filter(|to| self.queue_at(&to.key).is_some());
@@ -599,6 +603,8 @@ impl QueueView {
                 self.track_removal(state, origin, (&key, &member), &once, &mut effects);
             }
         }
+        // Delete keys last. A transaction that removes both a claim and its member has finished the
+        // element, and must not appear to release it.
         for (command, _) in &done {
             if matches!(command.name.as_str(), "DEL" | "UNLINK" | "GETDEL") {
                 for key in command.keys() {
@@ -647,6 +653,7 @@ impl QueueView {
         result: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
+        // Stream commands start with `X`, and are left to `track_streams`.
         if command.name.starts_with('X') {
             return;
         }
@@ -662,6 +669,7 @@ impl QueueView {
                     Some(destination) if destination.key() != queue.key() => {
                         state.move_element(queue, destination, &text)
                     }
+                    // A move within one list only rotates it.
                     Some(_) => Vec::new(),
                     None => {
                         let kept = to.clone().filter(|to| {
@@ -687,6 +695,8 @@ impl QueueView {
                     element.location = Location::Waiting;
                     element.queue = queue.name();
                     element.owner = None;
+                    // The release of an inferred delivery is reported with the reply to the
+                    // overtaken move.
                     if known.is_some() {
                         effects.push(QueueEffect::Released(element.receipt()));
                     }
@@ -729,6 +739,7 @@ impl QueueView {
             });
             state.elements.update(number, |element| {
                 let held = Location::Claimed(key.clone());
+                // An owner that sets its claim again only renews it.
                 if element.location != held || element.owner.as_ref() != Some(caller) {
                     effects.push(element.deliver(caller, held));
                 }
@@ -815,6 +826,7 @@ impl QueueView {
         result: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
+        // `LREM` can remove several equal elements, and replies with their number.
         let times = match result {
             RespValue::Integer(times) => usize::try_from(*times).unwrap_or(0),
             _ => 1,
@@ -947,6 +959,8 @@ impl QueueView {
                 state.finish_entries(&groups_at(&key), command, effects);
             }
             "XGROUP" => {
+                // Deleting a consumer drops its pending entries, so the group never delivers them
+                // again.
                 if let [action, key, group, consumer] = &command.arguments[..]
                     && action.eq_ignore_ascii_case(b"DELCONSUMER")
                 {
@@ -969,6 +983,7 @@ fn removals(command: &Command) -> Vec<(Bytes, Bytes)> {
         return Vec::new();
     };
     let from = match command.name.as_str() {
+        // `LREM key count element` has one more argument before the member.
         "LREM" => 2,
         "ZREM" | "SREM" | "HDEL" => 1,
         _ => return Vec::new(),
@@ -1075,6 +1090,7 @@ impl ViewState {
             IndexKey::Waiting(name.clone(), text.clone()),
             IndexKey::ClaimedWithText(text.clone()),
         ];
+        // A sorted set has no duplicates, so adding a member again only changes its score.
         if is_set && self.elements.first(known).is_some() {
             return;
         }
@@ -1160,6 +1176,8 @@ impl ViewState {
                 consumer,
             } => {
                 let entry = self.elements[number].entry.clone().unwrap_or_default();
+                // Claiming the entry for the same consumer makes it look abandoned. `0` is the
+                // minimum idle time, and `JUSTID` keeps the delivery count unchanged.
                 let args: [&'static [u8]; 5] = [b"XCLAIM", b"0", b"IDLE", LONG_IDLE_MS, b"JUSTID"];
                 let [claim, none, idle, long, ids] = args.map(Bytes::from_static);
                 OrphanAction::RunCommand(vec![
@@ -1243,6 +1261,7 @@ impl ViewState {
         if min.0.is_nan() || max.0.is_nan() {
             return Vec::new();
         }
+        // Adjacent floats have adjacent ranks, so an exclusive bound is one step further in.
         let from = (rank(min.0) + u64::from(min.1), Bytes::new());
         let to = rank(max.0) - u64::from(max.1);
         let within = scores.ranked.range(from..).take_while(|(at, _)| *at <= to);
@@ -1385,6 +1404,7 @@ impl ViewState {
             Some(key) => processing_at(&key, text),
             None => Location::Popped(call, connection),
         };
+        // Without a processing key, no later command acknowledges the element.
         let done = matches!(at, Location::Popped(..)) && queue.processing.is_empty();
         let mut effects = vec![self.elements.update(number, |element| {
             element.queue = queue.name();
@@ -1516,6 +1536,8 @@ impl Scores {
 fn rank(score: f64) -> u64 {
     // Adding zero turns -0.0 into 0.0.
     let score = score + 0.0;
+    // The bits of a negative float grow as its value falls, so invert them. Setting the top bit
+    // puts all other floats above those.
     if score.is_sign_negative() {
         !score.to_bits()
     } else {
