@@ -4,6 +4,9 @@
 //! Each change is reported as a `QueueEffect`, which says that the row was sent, delivered,
 //! released or deleted. In this module, `tracked` is the row's last reported state, and `current`
 //! is the row in the latest scan.
+//!
+//! A worker can take a row in two ways. It can commit a change that marks the row as taken
+//! (`InFlight`), or lock the row in a transaction that stays open while it works (`Locked`).
 
 use rehearsal_core::ids::{Caller, ConnectionId};
 use rehearsal_manifest::protocol::sql::TableQueue;
@@ -33,6 +36,8 @@ pub(super) fn is_changed(
             RowState::InFlight => {
                 !current.in_flight || is_claimed_again(queue, tracked, current, actor)
             }
+            // An actor has just ended its transaction. That releases its lock, even if the row's
+            // content is the same.
             RowState::Locked(connection, _) => *connection == actor.connection,
         },
         _ => true,
@@ -109,6 +114,7 @@ pub(super) fn apply(
         return effects;
     };
     let Some(current) = current else {
+        // `DELETE ... RETURNING` receives and removes a row at once, so no scan sees it in flight.
         let popped =
             matches!(tracked.state, RowState::Waiting) && actor.evidence.returned_row(queue, id);
         if popped {
@@ -129,6 +135,7 @@ pub(super) fn apply(
         }
         (RowState::InFlight, true) | (RowState::Waiting, false) => {}
     }
+    // Remember the last claim across a null, so that the same value does not count as a new claim.
     let claim = current.claim.clone().or(tracked.last_scan.claim.take());
     tracked.last_scan = Row {
         claim,

@@ -4,6 +4,9 @@
 //! Each change is reported as a `QueueEffect`, which says that a row was sent, delivered, released
 //! or deleted. To decide which call made a change, this module uses [`Evidence`], a summary of the
 //! statements and results of a call's transaction.
+//!
+//! A *mirror* is the local copy of a table's latest scan. A row is *dirty* while it may differ from
+//! its last reported state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
@@ -203,6 +206,7 @@ impl TableWatcher {
         };
         let mut insertion = Insertion::None;
         for queue in self.queues.values() {
+            // An earlier insert of the transaction becomes visible with the call that commits it.
             let earlier = self
                 .open()
                 .get(&call.connection)
@@ -280,6 +284,7 @@ impl TableWatcher {
         }
         let mut attempts = if summary.ended { MAX_COMMIT_SCANS } else { 1 };
         let (mut state, scanned) = loop {
+            // Lock anew for each attempt, so that the holder of the table lock can get its replies.
             let mut state = self.state.lock().await;
             let scanned = self.scan(&mut state).await;
             let is_locked_out = scanned.as_ref().is_err_and(is_lock_timeout);
@@ -289,6 +294,8 @@ impl TableWatcher {
                 break (state, scanned);
             }
         };
+        // Do this only with the state locked. Otherwise another call's scan could see this call's
+        // changes without counting it as a candidate.
         self.forget(call.id);
         if scanned.is_err() {
             if summary.ended {
@@ -302,6 +309,7 @@ impl TableWatcher {
             }
             return Vec::new();
         }
+        // The changes of an open transaction are invisible to the scan, so it is not a candidate.
         let ended = summary.ended.then_some((call, &evidence));
         let mut changes = self.attribute_changes(&mut state, ended);
         self.refresh_finished(&mut changes).await;
@@ -412,6 +420,8 @@ impl TableWatcher {
                 }
             }
             for id in locked {
+                // `close_changes` and `attribute_changes` look only at dirty rows, and must see the
+                // lock end.
                 mirror.mark_dirty(id);
             }
         }
@@ -468,11 +478,14 @@ impl TableWatcher {
                         candidate_calls: in_flight.iter().copied().collect(),
                         others: Vec::new(),
                     });
+                    // Candidates can only drop out, because a call that began after the scan did
+                    // not cause its change.
                     unattributed
                         .candidate_calls
                         .retain(|call_id| in_flight.contains(call_id));
                     let callers = possible.iter().map(|(call, _)| call.caller.clone());
                     unattributed.others.extend(callers);
+                    // The reply to a running call may still name the row, so wait for it.
                     if !unattributed.candidate_calls.is_empty() {
                         continue;
                     }
@@ -652,6 +665,7 @@ impl TableWatcher {
     async fn try_put(&self, name: &str, body: &str) -> Result<String, TableError> {
         let unknown = || TableError::Other(format!("there is no queue `{name}`"));
         let queue = self.queues.get(name).ok_or_else(unknown)?;
+        // Lock before the insert, so that no scan attributes the new row to a process.
         let mut state = self.state.lock().await;
         let (rows, mirror) = state.queue_mut(name);
         mirror.prepare_scan(queue, rows);
