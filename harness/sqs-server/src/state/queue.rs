@@ -1,4 +1,8 @@
 //! One queue, with its messages indexed by delivery state.
+//!
+//! A message has a *key*, which grows in order of arrival and never changes within a queue. A
+//! visible message also has a *position* in the order of delivery. The indexes are not saved in the
+//! journal, because they can be rebuilt from the messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,11 +41,15 @@ pub(crate) struct Queue {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     moved: BTreeSet<u64>,
     next_message: u64,
+    /// The position of the next message that becomes visible in a standard queue.
     next_ticket: u64,
+    /// Maps the position of each visible message to its key.
     #[serde(skip)]
     visible: BTreeMap<u64, u64>,
+    /// When each delayed or in-flight message becomes visible, with its key.
     #[serde(skip)]
     timers: BTreeSet<(Timestamp, u64)>,
+    /// When each message was sent, with its key. The first entry is the next to expire.
     #[serde(skip)]
     ages: BTreeSet<(Timestamp, u64)>,
     #[serde(skip)]
@@ -104,6 +112,7 @@ impl Queue {
                 }
             }
         }
+        // Whether a group can deliver depends on all of its members, so this needs a second pass.
         let keys: Vec<u64> = self.messages.keys().copied().collect();
         for key in keys {
             self.refresh_message_group(key);
@@ -269,6 +278,9 @@ impl Queue {
     }
 
     /// Deletes the message that a receipt refers to.
+    ///
+    /// A receipt is *stale* once the message has been received again. With `stale_deletes`, a
+    /// standard queue still honors it.
     pub(super) fn delete(&mut self, receipt: Receipt, stale_deletes: bool) -> Deletion {
         let key = receipt.message;
         let Some(message) = self.messages.get(&key) else {
@@ -469,6 +481,7 @@ impl Queue {
             }
             let (first_key, group) = fifo.open_after(batch.after)?;
             batch.after = first_key;
+            // Keys start at 1, so 0 comes before the first member.
             batch.current_group = batch
                 .visited
                 .insert(group.to_owned())
@@ -483,6 +496,7 @@ impl Queue {
         }
     }
 
+    /// Returns the size of the group if it can deliver a new first message, and otherwise 0.
     pub(super) fn refresh_group(
         fifo: &mut Fifo,
         group: &str,
