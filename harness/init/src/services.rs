@@ -4,9 +4,9 @@
 //! name, command and image, and from how the others refer to it. Anything that cannot be converted
 //! becomes a note or a to-do in the draft of the manifest.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use indexmap::IndexMap;
 use rehearsal_core::env_file::Variables;
@@ -48,6 +48,19 @@ enum Role {
 }
 
 const TOOL: Role = Role::Skipped("it is a monitoring or administration tool");
+
+/// Returns the files of `mounts` in the order of their names in the container, in which an image runs them.
+/// Each mount is a path in the container, and a file or a directory on the host.
+fn in_mounted_order<'a>(mounts: impl Iterator<Item = (&'a Path, &'a Path)>) -> Vec<PathBuf> {
+    let mut files = BTreeMap::new();
+    for (target, source) in mounts {
+        files.insert(target.to_owned(), source.to_owned());
+        for entry in fs::read_dir(source).into_iter().flatten().flatten() {
+            files.insert(target.join(entry.file_name()), entry.path());
+        }
+    }
+    files.into_values().filter(|path| path.is_file()).collect()
+}
 
 /// Adds the services of `compose` to `draft`. Paths are made relative to `root`.
 pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &mut Draft) {
@@ -224,14 +237,9 @@ impl Converter<'_> {
             .volumes
             .iter()
             .filter(|(target, _)| target.starts_with(INITDB_DIR));
-        let mut files = BTreeSet::new();
-        for path in mounts.filter_map(|(_, path)| path.as_ref()) {
-            let entries = fs::read_dir(path).into_iter().flatten().flatten();
-            // The mount can be a directory or a single file.
-            let paths = entries.map(|entry| entry.path()).chain([path.clone()]);
-            files.extend(paths.filter(|path| path.is_file()));
-        }
-        for file in files {
+        let mounts =
+            mounts.filter_map(|(target, path)| Some((Path::new(target), path.as_deref()?)));
+        for file in in_mounted_order(mounts) {
             let path = relative(self.root, &file);
             if file.extension().is_none_or(|extension| extension != "sql") {
                 self.draft.todos.push(Todo::Check(format!(
@@ -656,4 +664,20 @@ fn dependency_order(services: &IndexMap<String, Service>) -> Vec<&str> {
         order.push(waiting.remove(next));
     }
     order
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scripts_run_in_the_order_of_their_mounted_names() {
+        let directory = tempfile::tempdir().unwrap();
+        let schema = directory.path().join("schema.sql");
+        let data = directory.path().join("data.sql");
+        fs::write(&schema, "").unwrap();
+        fs::write(&data, "").unwrap();
+        let mounts = [(Path::new("2.sql"), &*data), (Path::new("1.sql"), &*schema)];
+        assert_eq!(in_mounted_order(mounts.into_iter()), [&*schema, &*data]);
+    }
 }
