@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::state::Store;
 use rehearsal_manifest::Provide;
 use rehearsal_process::Pid;
 use rehearsal_proxy::dependency::{
@@ -114,6 +116,21 @@ impl Queue {
 impl Lease for Queue {
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
         vec![("url".to_owned(), format!("line://{address}"))]
+    }
+
+    fn state<'a>(
+        &'a self,
+        dependency: &'a DependencyName,
+    ) -> BoxFuture<'a, Result<Vec<Store>, String>> {
+        let messages = self.0.lock().unwrap();
+        let left = messages
+            .iter()
+            .filter(|message| message.state != State::Deleted);
+        let store = Store::queue(
+            format!("{dependency}/lines"),
+            left.map(|message| Some(message.body.clone())),
+        );
+        Box::pin(async { Ok(vec![store]) })
     }
 
     fn queues(&self) -> Option<&dyn Queues> {
