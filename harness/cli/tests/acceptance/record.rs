@@ -87,7 +87,7 @@ fn record_only_adds_missing_keys() {
     };
     fs::write(system.manifest(), MINIMAL_MANIFEST).unwrap();
     let printed = system.expect_exit(0, &["init", "--dry-run"]);
-    assert_mentions(&printed, &["--write"]);
+    assert_mentions(&printed, &["--dry-run"]);
     assert_eq!(system.text(), MINIMAL_MANIFEST);
     system.expect_exit(0, &["init"]);
     let written = system.text();
