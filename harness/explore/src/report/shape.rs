@@ -56,6 +56,16 @@ impl<'a> Diagnosis<'a> {
     pub(crate) fn new(flow: &'a Flow, window: &Window<'_>) -> Self {
         let mut cause = Suspects::new(flow, window).and_then(|suspects| suspects.cause());
         let mut owner = cause.and_then(|(shape, call)| library_owner(flow, shape, call));
+        // A library that never takes over a dead worker's job may later fail it. The job is then lost
+        // instead of stuck, but for the same reason (`rq-defaults-inconclusive`).
+        if let Some((Shape::AcknowledgedTooEarly, call)) = cause
+            && owner.is_none()
+            && call.kind == CallKind::Receive
+            && let Some(library) = library_owner(flow, Shape::ClaimNotReleased, call)
+        {
+            cause = Some((Shape::ClaimNotReleased, call));
+            owner = Some(library);
+        }
         // A library's setting protects against a crash. It does not retry a job that has failed.
         if let Some(target) = flow.target(&window.example().test)
             && window.trigger.fault.fails_call()
@@ -749,6 +759,28 @@ mod tests {
         assert_eq!(
             diagnose(&calls, ended),
             "error-not-retried POST /a (application)"
+        );
+    }
+
+    #[test]
+    fn a_claim_that_its_library_gives_up_is_not_an_early_acknowledgement() {
+        let mut calls = flow("receive, insert a, ack");
+        let window = KnownWindow {
+            shape: Shape::ClaimNotReleased,
+            after: vec!["receive".to_owned()],
+            behavior: String::new(),
+            fix: String::new(),
+        };
+        calls.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "queue".into(),
+            windows: vec![window],
+            bookkeeping: Vec::new(),
+        });
+        let lost = failed(after(Kill, "receive"), &[(Missing, "a")]);
+        assert_eq!(
+            diagnose(&calls, lost),
+            "claim-not-released receive (library)"
         );
     }
 }
