@@ -58,6 +58,10 @@ fn with_each_mysql(test: &str, adapt: fn(&Path, &str) -> String) {
 }
 
 /// Runs a case with `programs` first in its `PATH`. `adapt` can change its copy and its commands.
+#[expect(
+    clippy::print_stdout,
+    reason = "the test runner shows this output after a failure"
+)]
 fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) {
     let Some(path) = CASES.path() else { return };
     let copy = TempDir::new().unwrap();
