@@ -156,6 +156,13 @@ impl FaultKind {
                 Self::LostRequest | Self::LostReply | Self::Rejected | Self::Duplicated
             )
     }
+
+    /// Returns whether `faults` are the default ones, perhaps with some more. Adding a fault must not
+    /// change where the others are injected, but `all` asks for every test.
+    pub(crate) fn extend_default(faults: &[Self]) -> bool {
+        let include = |wanted: &[Self]| wanted.iter().all(|fault| faults.contains(fault));
+        include(&Self::DEFAULT) && !include(&Self::ALL)
+    }
 }
 
 impl fmt::Display for FaultKind {
@@ -192,5 +199,13 @@ mod tests {
             .parse::<FaultKind>()
             .expect_err("the name is misspelled");
         assert!(error.contains("one of: kill"), "{error}");
+    }
+
+    #[test]
+    fn one_more_fault_extends_the_default() {
+        let more = [&FaultKind::DEFAULT[..], &[FaultKind::Terminate]].concat();
+        assert!(FaultKind::extend_default(&more));
+        assert!(!FaultKind::extend_default(&[FaultKind::PermanentError]));
+        assert!(!FaultKind::extend_default(&FaultKind::ALL));
     }
 }

@@ -774,7 +774,7 @@ impl Planner<'_> {
         };
         let protocol = self.manifest().protocol_of(&point.call.dependency);
         let request = self.scope.request;
-        let is_default = request.fault_kinds == FaultKind::DEFAULT;
+        let is_default = FaultKind::extend_default(&request.fault_kinds);
         match self.fault {
             // Only a service commonly stalls or refuses for good.
             FaultKind::Hang | FaultKind::PermanentError if is_default && !protocol.is_service() => {
