@@ -177,7 +177,14 @@ impl Commands {
         );
         // A dependency may still be answering a call. Its reply must be in the history before the
         // scenario continues. A suspended server never answers, and only a later step can resume it.
-        let _ = tokio::time::timeout(timeout, wiring.drain()).await;
+        if tokio::time::timeout(timeout, wiring.drain()).await.is_err() {
+            let reason = format!(
+                "the connections of {incarnation} were still open {timeout:?} after it exited"
+            );
+            self.coordinator
+                .history()
+                .append(Event::HarnessError { reason });
+        }
         self.coordinator.processes().record_drained(incarnation);
         Ok((outcome, code))
     }
