@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rehearsal_preload::go::is_go;
 use rehearsal_preload::{Library, Variables};
 
 use crate::members::{Members, Recipient};
@@ -119,6 +120,14 @@ impl Clock {
         variables.insert("REHEARSE_CLOCK".into(), self.path.clone().into());
     }
 
+    /// Makes `process` follow this clock if it runs a Go program. None of its threads may be running.
+    pub fn attach_go(&self, process: i32) {
+        // After a failure, `skip` finds a process without the patch and names it.
+        if is_go(process) && crate::go::patch(process, self.inode, self.skipped()).is_ok() {
+            self.table.announce(process);
+        }
+    }
+
     /// Makes the new sessions of a PostgreSQL database follow this clock. `owner` is the server's
     /// user, if it is not the harness's. See [`Library::database_variables`].
     ///
@@ -216,7 +225,7 @@ impl Clock {
         members.admit(&roots, &self.table, self.inode);
         // A timer can start or finish firing during the look at the threads.
         let was_firing = self.table.is_timer_firing();
-        Ok(members.are_asleep(self.inode)? && !was_firing && !self.table.is_timer_firing())
+        Ok(members.are_asleep(&self.table, self.inode)? && !was_firing && !self.table.is_timer_firing())
     }
 }
 
@@ -303,7 +312,7 @@ impl Skipping<'_> {
     fn waits(&self) -> Vec<Wait> {
         let table = &self.clock.table;
         let members = self.clock.members();
-        let mut waits = table.waits(|id| members.resolve(id));
+        let mut waits = members.waits(table);
         waits.retain(|wait| {
             let is_member = members.contains(wait.process);
             // A killed process cannot free its entries, and a full table stops the clock.
@@ -350,6 +359,7 @@ impl Skipping<'_> {
         }
         self.is_confirmed = false;
         self.clock.table.advance(step);
+for process in self.clock.members().go_processes() { process.set_offset(self.clock.skipped()); }
         self.reached = now + step;
         self.has_stale_waits = true;
         // Leftover entries keep their count. Otherwise each step would try to wake them again.
@@ -379,8 +389,8 @@ impl Skipping<'_> {
 
     fn wake_after(&self, time: Duration) {
         let clock = self.clock;
-        let mut waits = clock.table.waits(|id| clock.members().resolve(id));
-        waits.retain(|wait| wait.deadline > time);
+        let mut waits = clock.members().waits(&clock.table);
+        waits.retain(|wait| wait.deadline > time || time.is_zero());
         // A wait that is still left afterward gets its turn when it is overdue.
         for _ in 0..MAX_SUPERVISOR_PAUSES {
             waits.retain(|wait| !self.wake(wait));

@@ -12,6 +12,7 @@
 //! clock, and a busy machine cannot make a process miss a deadline by more than it otherwise would.
 
 mod clock;
+mod go;
 mod members;
 mod obstacle;
 mod pace;

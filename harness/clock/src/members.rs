@@ -3,6 +3,7 @@
 //! A process *follows the clock* if it has loaded the library of the `preload` crate and mapped the
 //! *table*, the shared memory in which it publishes its timed waits. The kernel does not see the
 //! clock skip, so the harness sends a *wake signal* that makes a thread compute its timeout again.
+//! The `go` module does the same for Go programs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,8 +13,9 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
-use rehearsal_preload::program::{self, Unaffected};
+use rehearsal_preload::go::is_go;
 
+use crate::go::GoProcess;
 use crate::obstacle::Obstacle;
 use crate::table::{Id, Table, Wait, cpu_time};
 use crate::thread::{Program, Signals, Stat, Thread};
@@ -38,6 +40,7 @@ struct Process {
     ids: Vec<(Id, i32)>,
     /// The program that was last seen to follow the clock.
     follows_as: Option<Program>,
+    go: Option<GoProcess>,
     is_stopped: bool,
     /// Whether the harness has started it and has yet to see it exit.
     is_root: bool,
@@ -68,7 +71,8 @@ impl Members {
             }
         }
         // The ID may belong to an unrelated process by now, which must never get a signal.
-        arrivals.retain(|id| !self.processes.contains_key(id) && follows_clock(*id, inode));
+        let follows = |id| follows_clock(id, inode) || GoProcess::open(id, inode).is_some();
+arrivals.retain(|id| !self.processes.contains_key(id) && follows(*id));
         for id in roots.iter().chain(&arrivals) {
             self.processes.entry(*id).or_default();
         }
@@ -81,7 +85,7 @@ impl Members {
     ///
     /// # Errors
     /// Fails if a sleeping process does not follow the clock whose table has this `inode`.
-    pub(crate) fn are_asleep(&mut self, inode: u64) -> Result<bool, Obstacle> {
+    pub(crate) fn are_asleep(&mut self, table: &Table, inode: u64) -> Result<bool, Obstacle> {
         // The threads are read one by one, so a later one could wake an earlier one and fall asleep
         // again. Only equal CPU times before and after the loop rule that out.
         if self.have_run() {
@@ -91,7 +95,7 @@ impl Members {
         let mut obstacle = None;
         for (id, process) in &mut self.processes {
             match process.is_asleep(*id, inode, &mut children) {
-                Ok(true) => {}
+                Ok(true) => process.look_at_go(table),
                 Ok(false) => return Ok(false),
                 // An obstacle stops the clock for good, so it counts only if nothing has run
                 // meanwhile.
@@ -151,6 +155,17 @@ impl Members {
         ids.find_map(|(local, global)| (*local == id).then_some(*global))
     }
 
+    /// Returns the waits in `table`, and those of the Go programs.
+    pub(crate) fn waits(&self, table: &Table) -> Vec<Wait> {
+        let mut waits = table.waits(|id| self.resolve(id));
+        waits.extend(self.go_processes().filter_map(GoProcess::wait));
+        waits
+    }
+
+    pub(crate) fn go_processes(&self) -> impl Iterator<Item = &GoProcess> {
+        self.processes.values().filter_map(|process| process.go.as_ref())
+    }
+
     pub(crate) fn has_node(&self) -> bool {
         self.processes.keys().any(|id| is_node(*id))
     }
@@ -170,6 +185,10 @@ impl Members {
         let Some(process) = self.processes.get(&wait.process) else {
             return Recipient::None;
         };
+        // Go interrupts its own threads with the same signal, so that is always safe.
+        if wait.is_of_go() {
+            return wait.thread.map_or(Recipient::None, Recipient::Thread);
+        }
         let owner = process
             .threads
             .iter()
@@ -200,6 +219,12 @@ impl Members {
 }
 
 impl Process {
+    fn look_at_go(&mut self, table: &Table) {
+        if let Some(go) = &mut self.go {
+            go.look(self.has_run.then_some(&self.threads), table.now(), table.offset());
+        }
+    }
+
     /// Also adds the process's children to `children`, if it may have new ones.
     fn is_asleep(
         &mut self,
@@ -241,16 +266,18 @@ impl Process {
             if kill(Pid::from_raw(id), None) == Err(Errno::EPERM) {
                 return Err(Obstacle::OtherUser(live_stat.program.name));
             }
-            // Go programs that use C load the library in vain.
-            if is_go(id) {
-                return Err(Obstacle::Go(live_stat.program.name));
-            }
-            if !follows_clock(thread.id(), inode) {
-                // It may have woken since its state was read, to exit or to load another program.
-                if thread.stat().as_ref() != Some(&live_stat) {
+            // A Go program that uses C has the library too, but only its C code calls that.
+            let is_go = is_go(id);
+            self.go = GoProcess::open(id, inode).filter(|_| is_go);
+            let follows = if is_go { self.go.is_some() } else { follows_clock(thread.id(), inode) };
+            if !follows {
+// It may have woken since its state was read, to exit or to load another program.
+                // A Go program waits for the supervisor while it is patched.
+if thread.is_supervised() || thread.stat().as_ref() != Some(&live_stat) {
                     return Ok(false);
                 }
-                return Err(Obstacle::NotLoaded(live_stat.program.name));
+                let obstacle = if is_go { Obstacle::Go } else { Obstacle::NotLoaded };
+return Err(obstacle(live_stat.program.name));
             }
             self.follows_as = Some(live_stat.program);
         }
@@ -316,10 +343,6 @@ fn follows_clock(thread: i32, inode: u64) -> bool {
 fn is_node(process: i32) -> bool {
     let program = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
     program.ends_with("node") || program.ends_with("nodejs")
-}
-
-fn is_go(process: i32) -> bool {
-    program::inspect(format!("/proc/{process}/exe").as_ref()) == Some(Unaffected::Go)
 }
 
 #[cfg(test)]

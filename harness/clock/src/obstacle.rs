@@ -3,10 +3,10 @@
 /// Something that does not follow the clock. Skipping would let its peers time out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("`{0}` is a Go program, which reads the time directly from the kernel")]
+    #[error("`{0}` is a Go program, which follows the clock only on x86-64 and if its connections are redirected")]
     Go(String),
     #[error(
-        "`{0}` has not loaded the clock library; it is linked statically or with musl, or it was \
+        "`{0}` has not loaded the clock library; it is linked statically, or it was \
          started as another user or without `LD_PRELOAD` and `REHEARSE_CLOCK`"
     )]
     NotLoaded(String),
@@ -14,7 +14,7 @@ pub enum Obstacle {
     Server(String),
     #[error("RabbitMQ measures {0} in real time")]
     BrokerTimer(&'static str),
-    #[error("the image `{0}` cannot load the clock library, which needs a recent glibc")]
+    #[error("the image `{0}` cannot load the clock library, which needs musl or a recent glibc")]
     Image(String),
     #[error("`{0}` runs as another user, so the harness cannot wake it")]
     OtherUser(String),

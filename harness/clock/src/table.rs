@@ -67,9 +67,8 @@ impl Id {
 /// A timed wait of one thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Wait {
-    index: usize,
-    /// The entry's `thread`, as the library wrote it.
-    owner: i64,
+    /// `None` for a Go program, whose wait is not in the table.
+    entry: Option<Entry>,
     /// `None` for a thread in a container that is gone or not known yet.
     pub(crate) thread: Option<i32>,
     pub(crate) process: i32,
@@ -78,6 +77,23 @@ pub(crate) struct Wait {
     pub(crate) length: Duration,
     /// Whether it is a timer in the kernel, which outlives the thread that has set it.
     pub(crate) is_timer: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Entry {
+    index: usize,
+    /// The entry's `thread`, as the library wrote it.
+    owner: i64,
+}
+
+impl Wait {
+    pub(crate) fn of_go(process: i32, thread: i32, deadline: Duration, length: Duration) -> Self {
+        Self { entry: None, thread: Some(thread), process, deadline, length, is_timer: false }
+    }
+
+    pub(crate) fn is_of_go(&self) -> bool {
+        self.entry.is_none()
+    }
 }
 
 pub(crate) struct Table(*mut Layout);
@@ -159,6 +175,13 @@ impl Table {
         (process > 0).then(|| Id::parse(process))
     }
 
+    /// Lets a process join that cannot do so itself.
+    pub(crate) fn announce(&self, process: i32) {
+        let count = self.layout().arrived.fetch_add(1, SeqCst);
+        let index = usize::try_from(count).unwrap_or_default() % CAPACITY;
+        self.layout().arrivals[index].store(process.into(), SeqCst);
+    }
+
     /// Returns the processes that have joined after the first `known`, and updates that count.
     pub(crate) fn arrivals(&self, known: &mut usize) -> Vec<Id> {
         let arrived: usize = number(&self.layout().arrived);
@@ -177,9 +200,7 @@ impl Table {
             // The library writes the deadline last, so it shows that the entry is complete.
             let deadline = Some(duration(deadline)).filter(|deadline| !deadline.is_zero())?;
             let owner = thread.load(SeqCst);
-            Some(Wait {
-                index,
-                owner,
+            Some(Wait { entry: Some(Entry { index, owner }),
                 thread: resolve(Id::parse(owner)),
                 process: resolve(Id::parse(process.load(SeqCst)))?,
                 deadline,
@@ -192,8 +213,9 @@ impl Table {
 
     /// Frees the entry of a thread that no longer exists.
     pub(crate) fn remove(&self, wait: &Wait) {
-        let [thread, _, deadline, ..] = &self.layout().waits[wait.index];
-        if thread.load(SeqCst) == wait.owner {
+        let Some(entry) = wait.entry else { return };
+let [thread, _, deadline, ..] = &self.layout().waits[entry.index];
+        if thread.load(SeqCst) == entry.owner {
             // The deadline is cleared first, because another thread can claim the entry as soon as
             // `thread` is zero.
             deadline.store(0, SeqCst);
@@ -236,14 +258,35 @@ pub(crate) fn cpu_time(process: i32) -> Option<Duration> {
     read_clock((!process << 3) | 2)
 }
 
+/// Returns the place of `clock_gettime` in the vDSO, which is the same in every process. Returns `None` on
+/// any platform but x86-64 Linux.
+pub(crate) fn vdso_clock_gettime() -> Option<u64> {
+    if !cfg!(target_arch = "x86_64") {
+        return None;
+    }
+    // SAFETY: Nothing is loaded, both names end with a zero, and `info` has only pointers.
+    unsafe {
+        let vdso = libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD);
+        let function = libc::dlsym(vdso, c"__vdso_clock_gettime".as_ptr());
+        let mut info: libc::Dl_info = std::mem::zeroed();
+        let is_found = libc::dladdr(function, &raw mut info) != 0;
+        is_found.then(|| (function.addr() - info.dli_fbase.addr()) as u64)
+    }
+}
+
 /// Makes a `thread` of the wait's process compute its timeout again.
 pub(crate) fn wake(wait: &Wait, thread: i32) {
     #[cfg(target_os = "linux")]
     {
+        let Some(entry) = wait.entry else {
+            // SAFETY: This call takes only numbers.
+            unsafe { libc::syscall(libc::SYS_tgkill, wait.process, thread, libc::SIGURG) };
+            return;
+        };
         // A `siginfo_t` with `si_code` and `si_value`, for which `libc` has no setter.
         let mut info = [0_i32; 32];
         info[2] = libc::SI_QUEUE;
-        info[6] = i32::try_from(wait.index).expect("the table is small");
+        info[6] = i32::try_from(entry.index).expect("the table is small");
         let call = libc::SYS_rt_tgsigqueueinfo;
         // SAFETY: The kernel only reads `info`, which has the size of a `siginfo_t`.
         unsafe { libc::syscall(call, wait.process, thread, WAKE, info.as_ptr()) };

@@ -14,6 +14,8 @@ pub(crate) struct Thread {
     children: File,
     /// The kernel's function in which the thread sleeps. A kernel without symbols lacks this file.
     wchan: Option<File>,
+    /// Opened on first use, because only Go programs need it.
+    syscall: std::sync::OnceLock<Option<File>>,
 }
 
 /// Selected fields of a thread's `stat` file.
@@ -46,7 +48,7 @@ impl Thread {
             id,
             stat: open("stat")?,
             children: open("children")?,
-            wchan: open("wchan"),
+            wchan: open("wchan"), syscall: std::sync::OnceLock::new(),
         })
     }
 
@@ -61,6 +63,19 @@ impl Thread {
     pub(crate) fn children(&self) -> Vec<i32> {
         let list = read(&self.children).unwrap_or_default();
         list.split(' ').filter_map(|id| id.parse().ok()).collect()
+    }
+
+    /// Returns the system call in which the thread sleeps, as in `proc_pid_syscall(5)`.
+    pub(crate) fn system_call(&self) -> Option<String> {
+        let open = || File::open(format!("/proc/{}/syscall", self.id)).ok();
+        read(self.syscall.get_or_init(open).as_ref()?)
+    }
+
+    /// Returns how often the thread has gone to sleep.
+    pub(crate) fn sleeps(&self) -> Option<u64> {
+        let status = read(&File::open(format!("/proc/{}/status", self.id)).ok()?)?;
+        let (_, rest) = status.split_once("\nvoluntary_ctxt_switches:\t")?;
+        rest.lines().next()?.parse().ok()
     }
 
     /// Returns whether the thread sleeps until the seccomp supervisor answers its system call.

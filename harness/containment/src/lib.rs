@@ -24,6 +24,7 @@
 
 mod container;
 mod family;
+mod hooks;
 #[cfg(target_os = "linux")]
 mod linux;
 mod machine;
@@ -36,6 +37,7 @@ pub use container::{Helper, LAUNCHER, LaunchError};
 pub use family::{Family, Identify, Relative};
 #[cfg(target_os = "linux")]
 pub use linux::{check, contain_family, contain_launcher, contain_this_thread, needs_helper};
+pub use hooks::{GoHooks, SocketWrite};
 pub use machine::Machine;
 pub use policy::{Table, Target};
 pub use scope::{Event, FileUse, Report, Routes, Scope};

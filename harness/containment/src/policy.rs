@@ -13,6 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rehearsal_core::endpoint::Endpoint;
 
+use crate::hooks::GoHooks;
 use crate::machine::Machine;
 use crate::names::Names;
 
@@ -73,6 +74,7 @@ pub struct Table {
     pub observer: Option<SocketAddr>,
     /// Whether to note the files that a host process uses. That slows each `open` and `stat` down.
     pub notes_files: bool,
+    pub go_hooks: GoHooks,
 }
 
 impl Table {
@@ -87,7 +89,7 @@ impl Table {
             fixed_port: None,
             is_isolated: false,
             observer: None,
-            notes_files: false,
+            notes_files: false, go_hooks: GoHooks::default(),
         }
     }
 }

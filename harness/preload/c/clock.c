@@ -5,6 +5,9 @@
  */
 #include "clock.h"
 
+#include <elf.h>
+#include <pthread.h>
+#include <sys/auxv.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/timeb.h>
@@ -19,6 +22,7 @@ extern int __register_atfork(void (*before)(void), void (*parent)(void), void (*
 struct table *table;
 static char database_clocks[PATH_MAX];
 static __typeof__(clock_gettime) *next_clock_gettime;
+static const volatile char *vdso;
 
 /* How this thread names itself in the table, and the result of `getpid` for which that holds. */
 THREAD_LOCAL struct {
@@ -30,7 +34,9 @@ THREAD_LOCAL struct {
 
 /* No `dlsym` here: jemalloc reads the clock while `malloc` is not usable yet. */
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    int result = next_clock_gettime ? next_clock_gettime(clock, time) : KERNEL(SYS_clock_gettime, clock, (long)time);
+    /* In a Go program, the harness makes the vDSO add the offset. It must not be added twice. */
+    bool has_real_time = next_clock_gettime && !(vdso && vdso[EI_PAD]);
+    int result = has_real_time ? next_clock_gettime(clock, time) : KERNEL(SYS_clock_gettime, clock, (long)time);
     if (result == 0 && table && !counts_cpu(clock)) *time = to_timespec(to_nanos(time) + table->offset);
     return result;
 }
@@ -155,8 +161,7 @@ static void withdraw_inherited(void) {
 }
 
 void follow_clock(const char *path) {
-    /* WAKE relies on glibc. The harness notices a process that has not joined, and skips no time. */
-    if (!__register_atfork || table) return;
+    if (table) return;
     int saved = errno;
     int file = open(path, O_RDWR | O_CLOEXEC);
     void *memory = mmap(NULL, sizeof *table, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
@@ -167,7 +172,8 @@ void follow_clock(const char *path) {
         start_waking();
         adopt_alarm();
         arrive();
-        __register_atfork(NULL, NULL, after_fork, NULL);
+        if (__register_atfork) __register_atfork(NULL, NULL, after_fork, NULL);
+        else NEXT(pthread_atfork)(NULL, NULL, after_fork);
     }
     errno = saved;
 }
@@ -185,6 +191,7 @@ void follow_database(const char *packet, ssize_t size) {
 }
 
 __attribute__((constructor)) static void start(void) {
+    vdso = (const char *)getauxval(AT_SYSINFO_EHDR);
     next_clock_gettime = NEXT(clock_gettime);
     /* A server may overwrite its environment with its process title. */
     strncpy(database_clocks, getenv("REHEARSE_CLOCKS") ?: "", sizeof database_clocks - 1);

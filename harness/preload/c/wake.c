@@ -7,8 +7,8 @@
 
 #pragma weak backtrace
 
-/* glibc reserves this signal for `pthread_cancel`, and lets no program handle, ignore, block or await
- * it. Any other signal can be the program's: `npx`, for one, exits on nearly all of them. */
+/* glibc reserves this signal for `pthread_cancel`, and musl for its timers. Neither lets a program handle
+ * or ignore it. Any other signal can be the program's: `npx`, for one, exits on nearly all of them. */
 #define WAKE 32
 #define BIT(signal) (1ULL << ((signal) - 1))
 
@@ -228,7 +228,8 @@ static void prepare_cancellation(void) {
 }
 
 int pthread_cancel(pthread_t thread) {
-    if (!table) return NEXT(pthread_cancel)(thread);
+    /* musl, which has no `backtrace`, cancels with another signal. */
+    if (!table || !backtrace) return NEXT(pthread_cancel)(thread);
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, prepare_cancellation);
     int error = NEXT(pthread_cancel)(thread);

@@ -10,7 +10,7 @@
 //! The library holds no policy. It reads what the harness has decided, and reports what it has seen.
 
 mod library;
-pub mod program;
+pub mod go;
 pub mod stacks;
 
 pub use library::{Library, Variables};

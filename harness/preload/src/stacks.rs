@@ -15,9 +15,11 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
 use std::io;
+use std::io::Write as _;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use crate::go::Tables;
 use crate::library::{Library, Variables, append, create_directory, write};
 
 const PYTHON_HOOK: (&str, &str) = (
@@ -135,6 +137,24 @@ impl Recorder {
             options.as_ref(),
         );
         Ok(())
+    }
+
+    /// Returns a function that records a write of `process` if that is a Go program. It takes the thread
+    /// that is stopped in the write, the connection's ports, and the positions of the bytes.
+    pub fn for_go(&self, process: &str) -> impl Fn(i32, (u16, u16), Range<u64>) + use<> {
+        let file = self.stacks.join(process);
+        move |thread, (own, peer), bytes| {
+            let Some(tables) = Tables::open(thread) else { return };
+            let frames = tables.stack(thread).into_iter();
+            let frames: Vec<String> = frames
+                .map(|frame| format!("{}\x1f{}\x1f{}\x1e", frame.file, frame.line, frame.function))
+                .collect();
+            // The origin is unknown, because a goroutine can write on behalf of another.
+            let line = format!("{own} {peer} wire {} {} 0 {}\x1e\n", bytes.start, bytes.end, frames.concat());
+            // A failure only loses a source line.
+            let log = fs::File::options().append(true).open(&file);
+            let _ = log.and_then(|mut log| log.write_all(line.as_bytes()));
+        }
     }
 
     /// Returns what `process` has recorded so far.

@@ -205,9 +205,32 @@ async fn no_time_is_skipped_for_a_program_without_the_library() {
 }
 
 #[tokio::test]
-async fn a_musl_program_runs_in_real_time() {
-    match Command::new("musl-gcc").arg("--version").output() {
-        Ok(_) => assert_runs_in_real_time("musl-gcc", "").await,
-        Err(error) => Requirement::Musl.report_missing(error),
+async fn a_musl_program_follows_the_clock() {
+    if let Err(error) = Command::new("musl-gcc").arg("--version").output() {
+        return Requirement::Musl.report_missing(error);
     }
+    let fixture = Fixture::build("musl-gcc it/musl.c");
+    let output = fixture.skip("./program", HORIZON).await;
+    assert_eq!(output.as_deref(), Ok("1 2 3 4 5 6 "));
+}
+
+#[tokio::test]
+#[cfg(target_arch = "x86_64")]
+async fn a_go_program_follows_the_clock_once_it_is_attached() {
+    if !test_support::needs::go() {
+        return;
+    }
+    let fixture = Fixture::build("go build -o \"$0\" it/timers.go; :");
+    let mut group = fixture.start("exec ./program", fixture.with_clock());
+    while fixture.output().is_empty() {
+        tokio::task::yield_now().await;
+    }
+    // This ends once the program sleeps, when it is safe to attach.
+    let other = Clock::new(&fixture.library, "other").unwrap();
+    let result = other.skip(other.now() + HORIZON, &mut group).await;
+    assert_eq!(result, Err(Obstacle::Go("program".to_owned())));
+    let clock = &fixture.clock;
+    clock.attach_go(group.0.id().cast_signed());
+    clock.skip(clock.now() + HORIZON, &mut group).await.unwrap();
+    assert_eq!(fixture.output(), "started\n60 ticks in 1h0m0s\n");
 }

@@ -135,12 +135,3 @@ class A {
     }
 }";
 }
-
-#[tokio::test]
-async fn go_is_detected() {
-    // The `go` command is itself a Go program, and it waits for the compiler or the program.
-    let source = "package main\nimport \"time\"\nfunc main() { time.Sleep(2 * time.Second) }";
-    if let Some(output) = run("go run", "a.go", source).await {
-        assert!(matches!(output, Err(Obstacle::Go(_))), "{output:?}");
-    }
-}

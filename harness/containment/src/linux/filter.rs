@@ -10,6 +10,7 @@ use nix::libc::{self, c_int, c_long, seccomp_data, sock_filter};
 
 use super::files::FILE_CALLS;
 use super::sockets::Access;
+use crate::policy::Table;
 
 /// The `AUDIT_ARCH_*` value of this platform, from `linux/audit.h`.
 const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
@@ -23,12 +24,14 @@ const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
 const X32_BIT: u32 = 0x4000_0000;
 const NOTIFY: u32 = libc::SECCOMP_RET_USER_NOTIF;
 
-/// A condition on the argument with a given index.
+/// A condition on a call. A number is the index of an argument.
 #[derive(Clone, Copy)]
 enum When {
     Always,
     Equals(usize, c_int),
     HasBits(usize, c_int),
+    /// The call comes from the first 4 GiB, where a program can be but no shared library.
+    WithoutLibc,
 }
 
 const fn fail(error: Errno) -> u32 {
@@ -74,6 +77,8 @@ fn rules(access: Access) -> Vec<(c_long, When, u32)> {
         // A resolver checks where a reply comes from. It passes no flags, unlike most other callers.
         (libc::SYS_recvfrom, HasBits(4, ANY), NOTIFY),
         (libc::SYS_recvmsg, Equals(2, 0), NOTIFY),
+        // Go's runtime installs this handler before it starts a second thread.
+        (libc::SYS_rt_sigaction, Equals(0, libc::SIGURG), NOTIFY),
     ];
     if access == Access::Supply {
         rules.push((libc::SYS_socket, Equals(0, libc::AF_INET), NOTIFY));
@@ -87,14 +92,15 @@ pub(super) fn program(access: Access) -> nix::Result<Vec<sock_filter>> {
     assemble(rules(access))
 }
 
-/// Like [`program`], but the supervisor also sees each call that names a file.
-pub(super) fn program_with_files(access: Access) -> nix::Result<Vec<sock_filter>> {
+/// Like [`program`], but the supervisor also sees the optional calls that `table` asks for.
+pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock_filter>> {
     let mut rules = rules(access);
-    rules.extend(
-        FILE_CALLS
-            .iter()
-            .map(|call| (call.number, When::Always, NOTIFY)),
-    );
+    if table.notes_files {
+        rules.extend(FILE_CALLS.iter().map(|call| (call.number, When::Always, NOTIFY)));
+    }
+    if table.go_hooks.on_write.is_some() && access == Access::Borrow {
+        rules.push((libc::SYS_write, When::WithoutLibc, NOTIFY));
+    }
     assemble(rules)
 }
 
@@ -113,6 +119,10 @@ fn assemble(rules: Vec<(c_long, When, u32)>) -> nix::Result<Vec<sock_filter>> {
     for (call, when, action) in rules {
         let mut body = match when {
             When::Always => Vec::new(),
+            When::WithoutLibc => {
+                let upper_half = offset_of!(seccomp_data, instruction_pointer) + size_of::<u32>();
+                vec![load(upper_half), skip_unless(libc::BPF_JEQ, 0, 1)]
+            }
             When::Equals(index, value) => {
                 vec![
                     argument(index),

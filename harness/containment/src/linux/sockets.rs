@@ -134,6 +134,22 @@ pub(super) fn inode(socket: &Socket) -> io::Result<u64> {
     Ok(nix::sys::stat::fstat(socket)?.st_ino)
 }
 
+/// Returns how many bytes have been written to a TCP socket, or `None` for any other file.
+#[expect(unsafe_code, reason = "no crate has the newer fields of `tcp_info`")]
+pub(super) fn bytes_written(socket: &Socket) -> Option<u64> {
+    use nix::libc::{IPPROTO_TCP, TCP_INFO, getsockopt};
+    // `struct tcp_info` up to `tcpi_bytes_retrans`, which Linux 4.19 has added.
+    let mut info = [0_u64; 27];
+    let mut size = u32::try_from(size_of_val(&info)).ok()?;
+    // SAFETY: the kernel writes at most `size` bytes.
+    let result = unsafe {
+        getsockopt(socket.as_raw_fd(), IPPROTO_TCP, TCP_INFO, info.as_mut_ptr().cast(), &raw mut size)
+    };
+    let unsent = info[18] & u64::from(u32::MAX);
+    let [.., sent, resent] = info;
+    (result == 0).then(|| sent - resent + unsent)
+}
+
 pub(super) fn transport(socket: &Socket) -> Transport {
     match socket.r#type() {
         Ok(Type::DGRAM | Type::RAW) => Transport::Datagram,

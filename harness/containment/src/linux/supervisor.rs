@@ -24,6 +24,7 @@ use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
 use crate::family::Family;
+use crate::hooks::SocketWrite;
 use crate::policy::{Route, Transport};
 use crate::scope::{Event, Routes};
 
@@ -124,6 +125,10 @@ impl Supervisor {
         if let Some(call) = FileCall::of(request) {
             return self.note_file(call, request);
         }
+        if matches!(request.call, libc::SYS_rt_sigaction | libc::SYS_write) {
+            self.run_go_hook(request);
+            return self.shared.listener.reply(request, Reply::Continue);
+        }
         let reply = match self.carry_out(request) {
             Ok(Some(reply)) => reply,
             Ok(None) => return,
@@ -142,6 +147,26 @@ impl Supervisor {
             },
         };
         self.shared.listener.reply(request, reply);
+    }
+
+    fn run_go_hook(&self, request: &Request) -> Option<()> {
+        let hooks = &self.shared.routes.table().go_hooks;
+        if request.call == libc::SYS_rt_sigaction {
+            // Without a new action, the call only asks for the old one.
+            let on_start = hooks.on_start.as_ref().filter(|_| request.arguments[1] != 0)?;
+            on_start(Caller::open(request.thread, &self.inspector).ok()?.process().ok()?);
+            return Some(());
+        }
+        let caller = Caller::open(request.thread, &self.inspector).ok()?;
+        let socket = Socket::from(caller.borrow(request.descriptor()).ok()?);
+        let start = sockets::bytes_written(&socket)?;
+        let peer = socket.peer_addr().ok()?.as_socket()?;
+        hooks.on_write.as_ref()?(SocketWrite {
+            thread: request.thread,
+            ports: (address::local_port(&socket).ok()?, peer.port()),
+            bytes: start..start.saturating_add(request.arguments[2]),
+        });
+        Some(())
     }
 
     fn note_file(&self, call: &FileCall, request: &Request) {

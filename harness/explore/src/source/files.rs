@@ -94,6 +94,9 @@ impl Files {
     }
 
     fn find_owner(&self, file: &str) -> Owner {
+        if let Some(owner) = self.go_owner(file) {
+            return owner;
+        }
         let path = self.root.join(file);
         if let Some((name, _)) = package(&path) {
             let simple = |name: &str| name.to_lowercase().replace('-', "_");
@@ -148,6 +151,26 @@ impl Files {
         copies
             .find(|copy| self.has_images && copy.is_file())
             .map_or(Owner::Other, Owner::Application)
+    }
+
+    /// Returns the owner of a Go file, unless its path is an ordinary one.
+    fn go_owner(&self, file: &str) -> Option<Owner> {
+        let path = Path::new(file);
+        path.extension().filter(|extension| *extension == "go" || *extension == "s")?;
+        // The directory of a downloaded module ends with its version.
+        if let Some((module, _)) = file.split_once("@v") {
+            return Some(Owner::Package(module.rsplit('/').next()?.to_owned()));
+        }
+        if path.is_absolute() {
+            return None;
+        }
+        // With `-trimpath`, a path starts with the name of its module.
+        let own = self.directories.iter().find_map(|directory| {
+            let text = fs::read_to_string(directory.join("go.mod")).ok()?;
+            let module = text.lines().find_map(|line| line.strip_prefix("module "))?;
+            Some(directory.join(path.strip_prefix(module.trim()).ok()?))
+        });
+        Some(own.map_or(Owner::Other, Owner::Application))
     }
 
     /// Describes a frame of the application.
@@ -267,5 +290,15 @@ mod tests {
         ] {
             assert_eq!(owner(file), expected, "{file}");
         }
+    }
+
+    #[test]
+    fn a_trimmed_go_path_belongs_to_its_module() {
+        let root = tempfile::tempdir().unwrap();
+        fs::write(root.path().join("go.mod"), "module example.com/shop\n").unwrap();
+        let files = Files::at(root.path());
+        assert_eq!(files.owner("example.com/shop/jobs/ship.go"), Owner::Application(root.path().join("jobs/ship.go")));
+        assert_eq!(files.owner("net/http/server.go"), Owner::Other);
+        assert_eq!(files.owner("/go/pkg/mod/github.com/hibiken/asynq@v0.26.0/server.go"), Owner::Package("asynq".to_owned()));
     }
 }

@@ -18,20 +18,31 @@ const LISTS: [(&str, &str); 3] = [
     ("PYTHONPATH", ":"),
     ("NODE_OPTIONS", " "),
 ];
-/// The platform's ABI fixes the path of glibc's dynamic loader.
-const LOADER: &str = if cfg!(target_arch = "aarch64") {
-    "/lib/ld-linux-aarch64.so.1"
+/// The platform's ABI fixes the paths of the dynamic loaders of glibc and musl.
+const LOADERS: [&str; 2] = if cfg!(target_arch = "aarch64") {
+    ["/lib/ld-linux-aarch64.so.1", "/lib/ld-musl-aarch64.so.1"]
 } else {
-    "/lib64/ld-linux-x86-64.so.2"
+    ["/lib64/ld-linux-x86-64.so.2", "/lib/ld-musl-x86_64.so.1"]
 };
 
-/// Returns whether the programs in `image` can preload `library`. With musl or an older glibc, they
-/// would fail to start. The library must exit with 0 when it is run as a program.
+/// Returns whether the programs in `image` start if `library` is preloaded, which they do not with an
+/// older glibc. The library must exit with 0 when it is run as a program.
 pub(super) async fn can_load(engine: &Engine, image: &str, library: &Path) -> bool {
+    for loader in LOADERS {
+        if let Some(outcome) = run_loader(engine, image, loader, library).await {
+            return outcome == ExitOutcome::Code(0);
+        }
+    }
+    // An image without a loader has only static programs, which ignore the library.
+    true
+}
+
+/// Returns `None` if `loader` cannot be started.
+async fn run_loader(engine: &Engine, image: &str, loader: &str, library: &Path) -> Option<ExitOutcome> {
     let (repository, tag) = image::split(image);
     // An image may have no shell or other program that is safe to run.
     let request = GenericImage::new(repository, tag)
-        .with_entrypoint(LOADER)
+        .with_entrypoint(loader)
         .with_cmd([library.display().to_string()])
         .with_mount(mount_at_same_path(library).with_access_mode(AccessMode::ReadOnly))
         .with_labels(engine.labels.for_purpose("probe"))
@@ -40,12 +51,10 @@ pub(super) async fn can_load(engine: &Engine, image: &str, library: &Path) -> bo
             host.publish_all_ports = Some(false);
         });
     let name = engine.labels.name("probe");
-    let Ok(container) = engine.launch("test an image", &name, request).await else {
-        return false;
-    };
-    let outcome = exit_outcome(engine, &container).await;
+    let container = engine.launch("test an image", &name, request).await.ok()?;
+let outcome = exit_outcome(engine, &container).await;
     engine.remove_container(&container).await;
-    outcome == ExitOutcome::Code(0)
+    Some(outcome)
 }
 
 /// Keeps the items that `image` has in a list to which the harness has added `library` or a file

@@ -378,7 +378,7 @@ impl Environment {
             settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
-            redirects: Redirects::new(&self.network, plan.has_stacks())?,
+            redirects: Redirects::new(&self.network, plan.has_stacks())?.with_time(&time),
             requests,
             scratch,
             time,

@@ -21,7 +21,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_containment::{Event, FileUse, Machine, Routes, Scope, Table, Target, Unavailable};
+use rehearsal_clock::{Clock, Time};
+use rehearsal_containment::{GoHooks, Event, FileUse, Machine, Routes, Scope, Table, Target, Unavailable};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_manifest::protocol::mysql::MYSQL;
@@ -147,6 +148,7 @@ pub(super) struct Redirects {
     scope: Scope,
     notes_files: bool,
     recorder: Option<Recorder>,
+    clock: Option<Arc<Clock>>,
 }
 
 /// A process or command that is about to start.
@@ -316,8 +318,25 @@ impl Redirects {
             network: Arc::clone(network),
             notes_files: false,
             scope: Scope::new(Arc::clone(&network.machine)),
-            recorder: recorder.transpose()?,
+            recorder: recorder.transpose()?, clock: None,
         })
+    }
+
+    /// Makes Go programs follow the clock of `time`, if it has one.
+    pub(super) fn with_time(self, time: &Time) -> Self {
+        Self { clock: time.clock().cloned(), ..self }
+    }
+
+    fn go_hooks(&self, process: &str) -> GoHooks {
+        let mut hooks = GoHooks::default();
+        if let Some(clock) = self.clock.clone() {
+            hooks.on_start = Some(Arc::new(move |id| clock.attach_go(id)));
+        }
+        if let Some(recorder) = &self.recorder {
+            let record = recorder.for_go(process);
+            hooks.on_write = Some(Arc::new(move |write| record(write.thread, write.ports, write.bytes)));
+        }
+        hooks
     }
 
     /// Makes the processes that start from now on note the files that they use.
@@ -370,7 +389,7 @@ impl Redirects {
         };
         is_contained.then(|| {
             self.scope.add(Table {
-                notes_files: self.notes_files,
+                notes_files: self.notes_files, go_hooks: self.go_hooks(name),
                 ..self.network.table(name, member)
             })
         })
