@@ -31,6 +31,22 @@ const ALLOWED: [&str; 13] = [
 /// Environment variables, by name.
 pub type Variables = BTreeMap<OsString, OsString>;
 
+/// The variable from which every JVM reads options.
+pub const JAVA_OPTIONS: &str = "JAVA_TOOL_OPTIONS";
+
+/// Sets one of the user's variables. It replaces the harness's value, except that Java options are joined.
+pub fn override_variable(variables: &mut Variables, name: &str, value: &str) {
+    let mut value = OsString::from(value);
+    // The harness's trust store comes last, because no other has the proxies' authority.
+    if let Some(own) = variables
+        .get(OsStr::new(name))
+        .filter(|_| name == JAVA_OPTIONS)
+    {
+        value.extend([OsStr::new(" "), own]);
+    }
+    variables.insert(name.into(), value);
+}
+
 /// Returns whether processes inherit this variable from the harness.
 pub fn is_allowed(name: &OsStr) -> bool {
     name.to_str()
@@ -83,5 +99,14 @@ mod tests {
             ("REHEARSE_RUN_ID", "r1"),
         ]);
         assert_eq!(composed, expected);
+    }
+
+    #[test]
+    fn only_java_options_are_joined() {
+        for (name, expected) in [(JAVA_OPTIONS, "theirs ours"), ("AWS_REGION", "theirs")] {
+            let mut variables = Variables::from([(name.into(), "ours".into())]);
+            override_variable(&mut variables, name, "theirs");
+            assert_eq!(variables[OsStr::new(name)], expected);
+        }
     }
 }

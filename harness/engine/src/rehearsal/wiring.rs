@@ -13,7 +13,7 @@ use std::sync::Arc;
 use rehearsal_clock::Time;
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
 use rehearsal_manifest::{Command, Manifest, Process};
-use rehearsal_process::{Logs, Placement, ProcessSpec, Variables};
+use rehearsal_process::{Logs, Placement, ProcessSpec, Variables, override_variable};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
 use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext};
@@ -220,10 +220,16 @@ impl Wiring {
         );
         environment.extend(self.tls_variables.clone());
         for (name, template) in &command.environment {
-            environment.insert(name.into(), template.render(&value).map_err(failed)?.into());
+            if !self.variables.contains_key(name) {
+                override_variable(
+                    &mut environment,
+                    name,
+                    &template.render(&value).map_err(failed)?,
+                );
+            }
         }
         for (name, value) in &self.variables {
-            environment.insert(name.into(), value.into());
+            override_variable(&mut environment, name, value);
         }
         let (program, arguments) = words.split_first().expect("a command has a program");
         Ok(ProcessSpec {

@@ -13,7 +13,8 @@ use crate::exit::ExitOutcome;
 use crate::variables::Variables;
 
 /// The variables to which the harness adds its own items, each with its separator.
-const LISTS: [(&str, &str); 3] = [
+const LISTS: [(&str, &str); 4] = [
+    (crate::variables::JAVA_OPTIONS, " "),
     ("LD_PRELOAD", ":"),
     ("PYTHONPATH", ":"),
     ("NODE_OPTIONS", " "),
@@ -38,7 +39,12 @@ pub(super) async fn can_load(engine: &Engine, image: &str, library: &Path) -> bo
 }
 
 /// Returns `None` if `loader` cannot be started.
-async fn run_loader(engine: &Engine, image: &str, loader: &str, library: &Path) -> Option<ExitOutcome> {
+async fn run_loader(
+    engine: &Engine,
+    image: &str,
+    loader: &str,
+    library: &Path,
+) -> Option<ExitOutcome> {
     let (repository, tag) = image::split(image);
     // An image may have no shell or other program that is safe to run.
     let request = GenericImage::new(repository, tag)
@@ -52,7 +58,7 @@ async fn run_loader(engine: &Engine, image: &str, loader: &str, library: &Path) 
         });
     let name = engine.labels.name("probe");
     let container = engine.launch("test an image", &name, request).await.ok()?;
-let outcome = exit_outcome(engine, &container).await;
+    let outcome = exit_outcome(engine, &container).await;
     engine.remove_container(&container).await;
     Some(outcome)
 }
@@ -79,7 +85,9 @@ fn prepend_defaults(defaults: &[String], directory: &str, environment: &mut Vari
     {
         if let Some((_, separator)) = LISTS.iter().find(|(list, _)| *list == name)
             && let Some(items) = environment.get_mut(&OsString::from(name))
-            && items.to_string_lossy().contains(directory)
+            && [directory, "trustStore="]
+                .iter()
+                .any(|ours| items.to_string_lossy().contains(ours))
         {
             *items = format!("{own}{separator}{}", items.display()).into();
         }

@@ -118,11 +118,18 @@ impl ProxyContext {
     /// Accepts a client's TLS handshake.
     pub async fn accept(&self, authority: &Authority, client: &mut Stream) -> io::Result<()> {
         let accepted = Box::pin(authority.accept(client)).await;
-        if let Some(error) = accepted.as_ref().err().filter(|error| is_tls_error(error)) {
-            let role = self
-                .caller
-                .incarnation()
-                .map_or("client", |incarnation| incarnation.role.as_str());
+        let role = self
+            .caller
+            .incarnation()
+            .map_or("client", |incarnation| incarnation.role.as_str());
+        let has_trusted = authority.record_handshake(role, accepted.is_ok());
+        let Err(error) = &accepted else {
+            return accepted;
+        };
+        // Java and Node close the connection without an alert if they distrust the certificate. A client
+        // that has accepted it before may only have lost interest.
+        if is_tls_error(error) || !has_trusted && !self.interceptor.confirm_exit(&self.caller).await
+        {
             let name = &self.dependency;
             self.interceptor
                 .on_event(ProxyEvent::ConnectionError(&format!(

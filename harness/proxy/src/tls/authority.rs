@@ -1,13 +1,14 @@
 //! The certificate authority of one run. It signs one certificate for the proxies, and one for each
 //! host that a client asks for with `CONNECT`. No private key is ever written to a file.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -44,6 +45,7 @@ const TRUST_VARIABLES: [(&str, &str); 6] = [
 
 /// A certificate authority and the server configuration for the proxies.
 pub struct Authority {
+    trusting_roles: Mutex<BTreeSet<String>>,
     issuer: Issuer<'static, KeyPair>,
     config: Arc<ServerConfig>,
     directory: PathBuf,
@@ -81,6 +83,7 @@ impl Authority {
         // any user. This comes last, because the umask may have let others write to the files.
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         Ok(Self {
+            trusting_roles: Mutex::default(),
             issuer,
             config,
             directory: directory.to_owned(),
@@ -105,6 +108,16 @@ impl Authority {
             self.directory.join(JAVA_FILE).display()
         );
         (TRUST_VARIABLES.into_iter().map(in_directory)).chain([("JAVA_TOOL_OPTIONS", java.into())])
+    }
+
+    /// Returns whether this handshake of `role` or an earlier one has succeeded.
+    pub(crate) fn record_handshake(&self, role: &str, has_succeeded: bool) -> bool {
+        let mut roles = self
+            .trusting_roles
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        roles.extend(has_succeeded.then(|| role.to_owned()));
+        roles.contains(role)
     }
 
     /// Accepts a client's TLS handshake.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Child, Logs, ProcessSpec, StartError, Variables};
+use rehearsal_process::{Child, Logs, ProcessSpec, StartError, Variables, override_variable};
 
 use super::EnvironmentError;
 
@@ -71,8 +71,9 @@ impl Invocation {
             .words
             .split_first()
             .expect("a command has a program");
-        let overrides = rendered.environment.iter();
-        environment.extend(overrides.map(|(name, value)| (name.into(), value.into())));
+        for (name, value) in &rendered.environment {
+            override_variable(&mut environment, name, value);
+        }
         let spec = ProcessSpec {
             name: section.to_owned(),
             program: PathBuf::from(program),
