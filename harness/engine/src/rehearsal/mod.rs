@@ -41,6 +41,7 @@ mod scratch;
 mod services;
 mod settling;
 mod snapshot;
+mod start_cache;
 mod state;
 mod timekeeper;
 mod tracking;
@@ -635,6 +636,12 @@ impl Rehearsal {
             .iter()
             .filter_map(|call| Some((*call, recording.position(*call)?)));
         (self.dependencies.redirects).stacks(&process.to_string(), &positions.collect::<Vec<_>>())
+    }
+
+    /// Archives the classes of the Java processes, so that later rehearsals start faster. That stops each
+    /// of them for some seconds, once in a run.
+    pub async fn save_classes(&self) {
+        self.processes.save_classes().await;
     }
 
     /// Waits until the processes use almost no CPU time, but at most for `limit`. Until the manifest

@@ -329,6 +329,21 @@ impl Processes {
             .collect()
     }
 
+    pub(super) async fn save_classes(&self) {
+        let Some(cache) = self.0.dependencies.redirects.start_cache() else {
+            return;
+        };
+        let running: Vec<_> = locked(&self.0.slots)
+            .values()
+            .filter_map(|slot| slot.handle())
+            .collect();
+        for process in running {
+            cache
+                .save(&process.incarnation.role, process.child.pid())
+                .await;
+        }
+    }
+
     /// Waits until the processes use almost no CPU time, but at most for `limit`.
     pub(super) async fn wait_until_quiet(&self, limit: Duration) {
         let _ = tokio::time::timeout(limit, readiness::wait_until_quiet(|| self.ids())).await;
@@ -743,6 +758,15 @@ impl Processes {
         };
         if let Some(pause) = process.every {
             schedule::repeat(&mut spec.program, &mut spec.arguments, pause);
+        }
+        if let Some(cache) = self
+            .0
+            .dependencies
+            .redirects
+            .start_cache()
+            .filter(|_| placement.is_host())
+        {
+            cache.attach(&incarnation.role, &mut spec);
         }
         let member = wiring.member(&*placement);
         let settings = process.container.settings.clone();

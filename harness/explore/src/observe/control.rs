@@ -372,6 +372,8 @@ impl Observer<'_> {
                 Err(error) => results = Err(error),
             }
         }
+        // By now, the processes have loaded the classes of their jobs too.
+        deployments[1].rehearsal().save_classes().await;
         let results = end_all(context.manifest(), deployments, results).await;
         // A failure at an extra message only rules out the tests that need one.
         if late.is_none() && !(results.is_err() && has_extra_messages) {

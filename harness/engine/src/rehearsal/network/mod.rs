@@ -22,7 +22,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_clock::{Clock, Time};
-use rehearsal_containment::{GoHooks, Event, FileUse, Machine, Routes, Scope, Table, Target, Unavailable};
+use rehearsal_containment::{
+    Event, FileUse, GoHooks, Machine, Routes, Scope, Table, Target, Unavailable,
+};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_manifest::protocol::mysql::MYSQL;
@@ -34,6 +36,7 @@ use rehearsal_process::{Driver, ProcessSpec};
 
 use self::sightings::Observer;
 pub use self::sightings::{Sighting, read_sightings};
+use super::start_cache::StartCache;
 
 /// How long a process may go on after it has used an undeclared address. It may use more of them,
 /// or exit with a message of its own.
@@ -140,6 +143,7 @@ pub(super) struct Network {
     /// The list of certificate authorities that includes the run's own.
     authorities: Option<PathBuf>,
     observer: Option<Observer>,
+    start_cache: Option<StartCache>,
 }
 
 /// The redirection of one rehearsal, or of the `prepare` commands.
@@ -203,6 +207,10 @@ impl Network {
             manifest: Arc::clone(manifest),
             containment,
             machine: Arc::new(Machine::read()),
+            start_cache: library
+                .as_ref()
+                .ok()
+                .map(|library| StartCache::new(library.private_directory())),
             library,
             host_address,
             has_containers,
@@ -318,13 +326,21 @@ impl Redirects {
             network: Arc::clone(network),
             notes_files: false,
             scope: Scope::new(Arc::clone(&network.machine)),
-            recorder: recorder.transpose()?, clock: None,
+            recorder: recorder.transpose()?,
+            clock: None,
         })
     }
 
     /// Makes Go programs follow the clock of `time`, if it has one.
     pub(super) fn with_time(self, time: &Time) -> Self {
-        Self { clock: time.clock().cloned(), ..self }
+        Self {
+            clock: time.clock().cloned(),
+            ..self
+        }
+    }
+
+    pub(super) fn start_cache(&self) -> Option<&StartCache> {
+        self.network.start_cache.as_ref()
     }
 
     fn go_hooks(&self, process: &str) -> GoHooks {
@@ -334,7 +350,9 @@ impl Redirects {
         }
         if let Some(recorder) = &self.recorder {
             let record = recorder.for_go(process);
-            hooks.on_write = Some(Arc::new(move |write| record(write.thread, write.ports, write.bytes)));
+            hooks.on_write = Some(Arc::new(move |write| {
+                record(write.thread, write.ports, write.bytes)
+            }));
         }
         hooks
     }
@@ -389,7 +407,8 @@ impl Redirects {
         };
         is_contained.then(|| {
             self.scope.add(Table {
-                notes_files: self.notes_files, go_hooks: self.go_hooks(name),
+                notes_files: self.notes_files,
+                go_hooks: self.go_hooks(name),
                 ..self.network.table(name, member)
             })
         })
