@@ -10,7 +10,8 @@
 #include <pthread.h>
 #include <sys/mman.h>
 
-#define MAX_LINE 65536
+/* Enough for all threads of a JVM. Only the pages that are used cost memory. */
+#define MAX_LINE (1 << 20)
 #define MAX_FRAMES 256
 #define CO_COROUTINE 0x80
 
@@ -117,6 +118,19 @@ enum { GET_ENV = 6, FIND_CLASS = 6, EXCEPTION_CLEAR = 17, PUSH_FRAME = 19, POP_F
        RELEASE_TEXT = 170, EXCEPTION_CHECK = 228, JNI_1_8 = 0x10008 };
 #define JNI(position, ...) invoke((*(void ***)java)[position], (void *[5]){java, __VA_ARGS__})
 
+/* Returns `Arrays.deepToString(Thread.getAllStackTraces().values().toArray())`. */
+static void *print_all_threads(void *java, void *arrays) {
+    void *thread = JNI(FIND_CLASS, "java/lang/Thread");
+    void *get = JNI(GET_STATIC, thread, "getAllStackTraces", "()Ljava/util/Map;");
+    void *values = JNI(GET_METHOD, JNI(FIND_CLASS, "java/util/Map"), "values", "()Ljava/util/Collection;");
+    void *to_array = JNI(GET_METHOD, JNI(FIND_CLASS, "java/util/Collection"), "toArray", "()[Ljava/lang/Object;");
+    void *print = JNI(GET_STATIC, arrays, "deepToString", "([Ljava/lang/Object;)Ljava/lang/String;");
+    void *stacks = JNI(CALL_STATIC, thread, get, NULL);
+    stacks = stacks ? JNI(CALL_METHOD, stacks, values, NULL) : NULL;
+    stacks = stacks ? JNI(CALL_METHOD, stacks, to_array, NULL) : NULL;
+    return stacks ? JNI(CALL_STATIC, arrays, print, &stacks) : NULL;
+}
+
 static void add_java(struct line *line) {
     void *java = NULL;
     void *thread = NULL;
@@ -124,7 +138,7 @@ static void add_java(struct line *line) {
     CALL(JNI_GetCreatedJavaVMs, &java, WORD(1), &count);
     if (!count || NUMBER(JNI(GET_ENV, &thread, WORD(JNI_1_8)))) return;
     java = thread;
-    if (NUMBER(JNI(EXCEPTION_CHECK, NULL)) & 0xff || NUMBER(JNI(PUSH_FRAME, WORD(8)))) return;
+    if (NUMBER(JNI(EXCEPTION_CHECK, NULL)) & 0xff || NUMBER(JNI(PUSH_FRAME, WORD(16)))) return;
     void *throwable = JNI(FIND_CLASS, "java/lang/Throwable");
     void *arrays = JNI(FIND_CLASS, "java/util/Arrays");
     void *get = JNI(GET_METHOD, throwable, "getStackTrace", "()[Ljava/lang/StackTraceElement;");
@@ -133,6 +147,12 @@ static void add_java(struct line *line) {
     void *frames = here ? JNI(CALL_METHOD, here, get, NULL) : NULL;
     void *text = frames ? JNI(CALL_STATIC, arrays, print, &frames) : NULL;
     void *bytes = text ? JNI(GET_TEXT, text, NULL) : NULL;
+    /* The JDK's HTTP client writes on its own threads, while the caller waits on another. */
+    if (bytes && strstr(bytes, "jdk.internal.net.http.")) {
+        JNI(RELEASE_TEXT, text, bytes);
+        text = print_all_threads(java, arrays);
+        bytes = text ? JNI(GET_TEXT, text, NULL) : NULL;
+    }
     if (bytes) {
         add(line, "%s", (char *)bytes);
         JNI(RELEASE_TEXT, text, bytes);

@@ -4,8 +4,10 @@ const fs = require("fs"), net = require("net"), hooks = require("async_hooks");
 const { findSourceMap } = require("module"), { fileURLToPath } = require("url");
 
 const MAX_FRAMES = 60;
-// A socket or a timer outlives the call that created it, so its callbacks must not inherit that line.
-const CONTINUATIONS = new Set(["PROMISE", "TickObject", "Immediate", "Microtask", "HTTPCLIENTREQUEST", "TCPCONNECTWRAP", "GETADDRINFOREQWRAP"]);
+// A timer outlives the call that created it, so its callbacks must not inherit that line. A socket has the
+// line of its latest write.
+const CONTINUATIONS = new Set(["PROMISE", "TickObject", "Immediate", "Microtask", "HTTPCLIENTREQUEST", "TCPCONNECTWRAP", "GETADDRINFOREQWRAP",
+  "QUERYWRAP", "TCPWRAP", "TLSWRAP"]);
 const packages = (process.env.REHEARSE_PACKAGES || "").split(" ").filter(Boolean).map((name) => `/node_modules/${name}/`);
 const origins = new WeakMap();
 
@@ -50,6 +52,8 @@ for (const method of ["write", "end"]) {
     const start = this.bytesWritten, result = original.apply(this, parameters), end = this.bytesWritten;
     if (!(end > start) || !(this.connecting || this.localPort)) return result;
     const sites = callSites(), origin = sites.some(isOwn) ? [] : currentOrigin() || [];
+    // A client such as nodemailer sends its next command from the callback for the previous reply.
+    if (this._handle) origins.set(this._handle, sites.some(isOwn) ? sites : origin);
     const stack = `${sites.map(format).join("")}\x1e${origin.map(format).join("")}`;
     // One callback can flush the commands of several callers, and only the first has scheduled it.
     const callback = origin.length ? hooks.executionAsyncId() : 0;

@@ -144,13 +144,20 @@ impl Recorder {
     pub fn for_go(&self, process: &str) -> impl Fn(i32, (u16, u16), Range<u64>) + use<> {
         let file = self.stacks.join(process);
         move |thread, (own, peer), bytes| {
-            let Some(tables) = Tables::open(thread) else { return };
+            let Some(tables) = Tables::open(thread) else {
+                return;
+            };
             let frames = tables.stack(thread).into_iter();
             let frames: Vec<String> = frames
                 .map(|frame| format!("{}\x1f{}\x1f{}\x1e", frame.file, frame.line, frame.function))
                 .collect();
             // The origin is unknown, because a goroutine can write on behalf of another.
-            let line = format!("{own} {peer} wire {} {} 0 {}\x1e\n", bytes.start, bytes.end, frames.concat());
+            let line = format!(
+                "{own} {peer} wire {} {} 0 {}\x1e\n",
+                bytes.start,
+                bytes.end,
+                frames.concat()
+            );
             // A failure only loses a source line.
             let log = fs::File::options().append(true).open(&file);
             let _ = log.and_then(|mut log| log.write_all(line.as_bytes()));
@@ -208,7 +215,10 @@ fn parse_write(line: &str) -> Option<((u16, u16), Write)> {
     };
     let mut stack = match frames.strip_prefix('[') {
         Some(java) => Stack {
-            frames: java.split(", ").filter_map(parse_java_frame).collect(),
+            frames: calling_thread(java)?
+                .split(", ")
+                .filter_map(parse_java_frame)
+                .collect(),
             ..Stack::default()
         },
         None => parse_stack(frames),
@@ -246,6 +256,22 @@ fn parse_stack(text: &str) -> Stack {
         stack.origin.get_or_insert_default();
     }
     stack
+}
+
+/// Returns the frames of a Java write. If `stack` lists all threads, those are the frames of the only one that
+/// waits for an HTTP response.
+fn calling_thread(stack: &str) -> Option<&str> {
+    const WAITS: [&str; 2] = [
+        "HttpClientImpl.send(",
+        "JdkClientHttpRequest.executeInternal(",
+    ];
+    let Some(threads) = stack.strip_prefix('[') else {
+        return Some(stack);
+    };
+    let mut callers = threads
+        .split("], [")
+        .filter(|thread| WAITS.iter().any(|wait| thread.contains(wait)));
+    callers.next().filter(|_| callers.next().is_none())
 }
 
 /// Parses a frame such as `app//com.shop.Worker$1.run(Worker.java:12)`.
@@ -322,5 +348,15 @@ mod tests {
         assert_eq!(callbacks((1, 2), 10..11, None), [2]);
         assert_eq!(callbacks((1, 2), 5..25, Some(0)), [1, 2]);
         assert_eq!(callbacks((1, 3), 700..800, Some(4)), [3]);
+    }
+
+    #[test]
+    fn an_http_request_belongs_to_the_only_thread_that_awaits_one() {
+        let caller = "HttpClientImpl.send(A.java:1), shop.Job.run(Job.java:7)";
+        assert_eq!(
+            calling_thread(&format!("[a.b(C.java:1)], [{caller}], []]")),
+            Some(caller)
+        );
+        assert_eq!(calling_thread(&format!("[{caller}], [{caller}]]")), None);
     }
 }

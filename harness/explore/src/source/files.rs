@@ -156,7 +156,8 @@ impl Files {
     /// Returns the owner of a Go file, unless its path is an ordinary one.
     fn go_owner(&self, file: &str) -> Option<Owner> {
         let path = Path::new(file);
-        path.extension().filter(|extension| *extension == "go" || *extension == "s")?;
+        path.extension()
+            .filter(|extension| *extension == "go" || *extension == "s")?;
         // The directory of a downloaded module ends with its version.
         if let Some((module, _)) = file.split_once("@v") {
             return Some(Owner::Package(module.rsplit('/').next()?.to_owned()));
@@ -297,8 +298,14 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("go.mod"), "module example.com/shop\n").unwrap();
         let files = Files::at(root.path());
-        assert_eq!(files.owner("example.com/shop/jobs/ship.go"), Owner::Application(root.path().join("jobs/ship.go")));
+        assert_eq!(
+            files.owner("example.com/shop/jobs/ship.go"),
+            Owner::Application(root.path().join("jobs/ship.go"))
+        );
         assert_eq!(files.owner("net/http/server.go"), Owner::Other);
-        assert_eq!(files.owner("/go/pkg/mod/github.com/hibiken/asynq@v0.26.0/server.go"), Owner::Package("asynq".to_owned()));
+        assert_eq!(
+            files.owner("/go/pkg/mod/github.com/hibiken/asynq@v0.26.0/server.go"),
+            Owner::Package("asynq".to_owned())
+        );
     }
 }

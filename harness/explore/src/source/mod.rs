@@ -146,7 +146,30 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
             .filter(|frame| frame.line > 0)
             .and_then(|frame| files.line(&frame))
     };
-    attributed.iter().map(source).collect()
+    let mut sources: Vec<_> = attributed.iter().map(source).collect();
+    inherit_in_flushes(calls, &mut sources);
+    sources
+}
+
+/// Hibernate sends its writes at the commit, after the application's method has returned. Each gets the
+/// line of the previous call to its database.
+fn inherit_in_flushes(calls: &[&TracedCall], sources: &mut [Option<Source>]) {
+    let is_commit =
+        |frame: &Frame| frame.file.starts_with("org/hibernate/") && frame.function == "commit";
+    let mut previous = BTreeMap::new();
+    for (traced, source) in calls.iter().zip(sources) {
+        let line = previous.entry(&traced.call.dependency).or_insert(None);
+        if source.is_none()
+            && traced
+                .stacks
+                .iter()
+                .flat_map(|stack| &stack.frames)
+                .any(is_commit)
+        {
+            source.clone_from(line);
+        }
+        line.clone_from(source);
+    }
 }
 
 /// Returns whether the innermost line of the application only starts a library's loop, such as
