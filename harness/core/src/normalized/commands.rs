@@ -25,7 +25,8 @@ pub fn normalize(name: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) ->
         words.sort();
     }
     words.dedup();
-    words.insert(0, name.to_owned());
+    // A client sends a script once as text, and after that by its digest.
+    words.insert(0, name.replace("EVALSHA", "EVAL"));
     words.join(" ")
 }
 
@@ -130,5 +131,10 @@ mod tests {
         let pop = normalize("BRPOP", ["low", "high"]);
         assert_eq!(pop, normalize("BRPOP", ["high", "low"]));
         assert!(contains_all(&["BRPOP low".to_owned()], &[pop]));
+    }
+
+    #[test]
+    fn a_script_is_one_call_however_it_is_sent() {
+        assert_eq!(normalize("EVALSHA", ["jobs"]), normalize("EVAL", ["jobs"]));
     }
 }

@@ -76,6 +76,26 @@ impl NormalizedCall {
             .all(|command| command.starts_with("PUBLISH"))
     }
 
+    /// Returns whether the call only sets up or checks a connection, or loads a script. A pool makes such
+    /// calls at any time, on behalf of no job.
+    pub fn is_preparation(&self) -> bool {
+        let starts_with =
+            |text: &str, words: &[&str]| words.contains(&text.split(' ').next().unwrap_or(text));
+        match &self.signature {
+            // pgx and JDBC check a connection with an empty statement.
+            Signature::Statements(sql) => sql
+                .split("; ")
+                .all(|statement| starts_with(statement, &["", "set", "show"])),
+            Signature::Commands(commands) => commands.iter().all(|command| {
+                starts_with(
+                    command,
+                    &["AUTH", "CLIENT", "HELLO", "INFO", "SCRIPT", "SELECT"],
+                )
+            }),
+            _ => false,
+        }
+    }
+
     /// Returns the call without the IDs in its SQL identifiers, such as `insert into events_$`.
     ///
     /// Normalizing keeps those IDs, because one call does not show whether a name like

@@ -105,7 +105,9 @@ impl Trace {
         (phase, since): (Phase, Option<Instant>),
         messages: u32,
     ) -> Self {
-        let sides = calls.iter();
+        let sides = calls
+            .iter()
+            .filter(|answered| !answered.call.normalized.is_preparation());
         let sides = sides.flat_map(|answered| {
             [
                 (answered.call.began, None, answered),

@@ -8,7 +8,7 @@ redis:
     "{queue}-delayed": { list: "dramatiq:{queue}.DQ", processing: "dramatiq:__acks__.*.{queue}.DQ" }
     "{queue}-dead": { sorted_set: "dramatiq:{queue}.XQ" }
   bookkeeping: ["dramatiq:__heartbeats__"]
-  signs: ["EVALSHA dramatiq", "EVAL dramatiq"]
+  signs: ["EVAL dramatiq"]
   recovery: 1h
 amqp:
   queues:

@@ -80,6 +80,11 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
 
     fn is_success(&self) -> bool;
 
+    /// Returns whether the server only asks for the same request in another form. The two count as one call.
+    fn asks_to_resend(&self) -> bool {
+        false
+    }
+
     /// Returns whether the response shows that the call took effect.
     fn took_effect(&self) -> bool {
         self.is_success()

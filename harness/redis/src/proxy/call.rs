@@ -164,6 +164,12 @@ impl ProtocolResponse for RedisReply {
         self.error.is_none()
     }
 
+    fn asks_to_resend(&self) -> bool {
+        self.error
+            .as_ref()
+            .is_some_and(|error| error.starts_with("NOSCRIPT"))
+    }
+
     fn took_effect(&self) -> bool {
         self.is_success() && !self.results.is_empty()
     }

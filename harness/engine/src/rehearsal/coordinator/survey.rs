@@ -3,7 +3,7 @@
 //! `rehearse explore` uses the survey to find crash points. The harness also uses the survey to
 //! explain why a fault never matched a call.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -37,6 +37,9 @@ struct Entries {
     answered: Vec<AnsweredCall>,
     unanswered: BTreeMap<CallId, SurveyedCall>,
     hits: Vec<Hit>,
+    /// The calls that their server has asked to be sent again.
+    to_resend: Vec<SurveyedCall>,
+    resent: BTreeSet<CallId>,
     /// The real time at which each connection was opened, until its first call.
     logins: BTreeMap<ConnectionId, Instant>,
     /// For each connection, whether a child process uses it. It is `None` unless it was asked for.
@@ -152,6 +155,13 @@ impl Survey {
                 takes_permanent_lock: call.request.inner().takes_permanent_lock(),
                 began: self.shared.time().now(),
             };
+            let is_same = |first: &SurveyedCall| {
+                first.incarnation == surveyed.incarnation && first.normalized == surveyed.normalized
+            };
+            if let Some(index) = entries.to_resend.iter().position(is_same) {
+                entries.to_resend.swap_remove(index);
+                entries.resent.insert(call.id);
+            }
             entries.unanswered.insert(call.id, surveyed);
             entries.logins.remove(&call.connection);
         }
@@ -160,6 +170,15 @@ impl Survey {
     pub(super) fn record_reply(&self, call: &Call, reply: &Reply) {
         if self.surveyed_process(call).is_none() {
             return;
+        }
+        if reply
+            .response()
+            .is_some_and(ProtocolResponse::asks_to_resend)
+            && let Some(entries) = self.entries().as_mut()
+        {
+            entries
+                .to_resend
+                .extend(entries.unanswered.remove(&call.id));
         }
         let manifest = self.shared.manifest();
         let Some(kind) = reply_kind(manifest, call, reply) else {
@@ -207,6 +226,13 @@ impl Survey {
                 }),
             });
         }
+    }
+
+    /// Returns whether `call` repeats one for which the server has [asked](ProtocolResponse::asks_to_resend).
+    pub(super) fn is_resent(&self, call: &Call) -> bool {
+        self.entries()
+            .as_ref()
+            .is_some_and(|entries| entries.resent.contains(&call.id))
     }
 
     pub(super) fn record_hit(&self, fault: FaultId, call: &Call) {
@@ -357,9 +383,12 @@ pub(super) fn value_digests(call: &Call) -> [u64; 2] {
     ]
 }
 
-/// Classifies a reply. Returns `None` if the connection broke before the reply arrived.
+/// Classifies a reply. Returns `None` if the connection broke before the reply arrived, or the real
+/// reply is yet to come.
 pub(super) fn reply_kind(manifest: &Manifest, call: &Call, reply: &Reply) -> Option<ReplyKind> {
-    let response = reply.response()?;
+    let response = reply
+        .response()
+        .filter(|response| !response.asks_to_resend())?;
     let effects = call.confirmed_effects(manifest, reply);
     let is_observed =
         |effect: &ConfirmedEffect| !matches!(effect, ConfirmedEffect::Unobservable { .. });

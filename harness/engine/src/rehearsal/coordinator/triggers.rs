@@ -137,6 +137,8 @@ impl Triggers {
         let kind = match reply {
             _ if !is_targeted => return None,
             Some(reply) => Some(reply_kind(manifest, call, reply)?),
+            // The first attempt has already passed this point.
+            None if self.survey.is_resent(call) => return None,
             None => None,
         };
         Some(Target::Exact(normalized, kind))
