@@ -206,11 +206,16 @@ impl Dependencies {
         dependency: &DependencyName,
         queue: &str,
         receipt: &str,
+        is_orphan: bool,
     ) -> Result<Expiry, DependencyError> {
         let Some(queues) = self.try_queues(dependency) else {
             return Ok(Expiry::Visible);
         };
-        let expired = queues.expire(queue, receipt).await;
+        let expired = if is_orphan {
+            queues.expire(queue, receipt).await
+        } else {
+            queues.revoke(queue, receipt).await
+        };
         expired.map_err(|failure| queue_error(dependency, queue, failure))
     }
 

@@ -914,13 +914,18 @@ impl Processes {
     /// nothing, so that the timeouts expire normally.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
         if !self.0.real_time {
-            self.force_visible(orphans, DRAIN_TIMEOUT).await;
+            self.force_visible(orphans, true).await;
         }
     }
 
-    /// Ends the visibility timeouts of deliveries and returns how many became visible. A locked
-    /// message is tried again until `lock_wait` has passed.
-    async fn force_visible(&self, deliveries: Vec<Delivery>, lock_wait: Duration) -> usize {
+    /// Ends the visibility timeouts of deliveries and returns how many became visible.
+    async fn force_visible(&self, deliveries: Vec<Delivery>, are_orphans: bool) -> usize {
+        // A dead consumer's lock ends with its connection, but a live one keeps its lock.
+        let lock_wait = if are_orphans {
+            DRAIN_TIMEOUT
+        } else {
+            Duration::ZERO
+        };
         let started = tokio::time::Instant::now();
         let mut visible = 0;
         for orphan in deliveries {
@@ -947,7 +952,7 @@ impl Processes {
                 let expiry = self
                     .0
                     .dependencies
-                    .expire(&dependency, &queue, &receipt)
+                    .expire(&dependency, &queue, &receipt, are_orphans)
                     .await;
                 if !matches!(expiry, Ok(Expiry::Locked)) || started.elapsed() >= lock_wait {
                     break expiry;

@@ -151,6 +151,15 @@ pub trait Queues: Send + Sync {
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>>;
 
+    /// Like [`Self::expire`], for a consumer that is still working on the message.
+    fn revoke<'a>(
+        &'a self,
+        server_name: &'a str,
+        receipt: &'a str,
+    ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
+        self.expire(server_name, receipt)
+    }
+
     /// Cancels the subscriptions to the queues, and returns their number. Consumers that poll have
     /// none.
     fn cancel_consumers(&self) -> BoxFuture<'_, usize> {

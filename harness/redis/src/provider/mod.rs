@@ -265,6 +265,17 @@ impl Queues for RedisService {
         })
     }
 
+    fn revoke<'a>(
+        &'a self,
+        _: &'a str,
+        receipt: &'a str,
+    ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
+        Box::pin(async {
+            let revoked = self.revoke(receipt).await;
+            revoked.map_err(QueueFailure::during("expiring a delivery"))
+        })
+    }
+
     fn stored_work(&self) -> BoxFuture<'_, Result<Vec<StoredWork>, QueueFailure>> {
         Box::pin(async {
             let found = self.stored_work().await;

@@ -20,6 +20,15 @@ use super::view::{OrphanAction, QueueView, number};
 
 /// The Redis key that reserves a database on an external server for one rehearsal.
 const CLAIM_KEY: &[u8] = b"rehearsal:claimed-by";
+/// Takes an element and commands, and runs each with the element in the place of `{job}`.
+const REVOKE_SCRIPT: &str = "
+for index = 2, #ARGV do
+  local words = {}
+  for word in ARGV[index]:gmatch('%S+') do
+    words[#words + 1] = word:gsub('{job}', function() return ARGV[1] end)
+  end
+  redis.call(unpack(words))
+end";
 /// The default number of databases on a server.
 const DEFAULT_DATABASE_COUNT: u32 = 16;
 
@@ -316,6 +325,17 @@ impl RedisService {
                 self.query(&args).await.map(|_| Expiry::Visible)
             }
         }
+    }
+
+    /// Takes a delivery from a live consumer, with its queue's `expire` commands if it has any. They are not
+    /// used for a dead consumer, so that the library's own recovery is tested.
+    pub(crate) async fn revoke(&self, receipt: &str) -> Result<Expiry, ClientError> {
+        let Some((commands, element)) = self.view.requeue(receipt) else {
+            return self.expire(receipt).await;
+        };
+        let mut args = vec![b"EVAL", REVOKE_SCRIPT.as_bytes(), b"0", &element];
+        args.extend(commands.iter().map(String::as_bytes));
+        self.query(&args).await.map(|_| Expiry::Visible)
     }
 
     /// Adds an element to a queue and returns its queue message ID.

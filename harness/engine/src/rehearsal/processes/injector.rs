@@ -2,7 +2,6 @@
 //! sending a request again.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
@@ -123,6 +122,6 @@ impl Injector for Processes {
 
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
         let processes = self.clone();
-        Box::pin(async move { processes.force_visible(deliveries, Duration::ZERO).await })
+        Box::pin(async move { processes.force_visible(deliveries, false).await })
     }
 }

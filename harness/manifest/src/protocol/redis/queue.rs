@@ -8,6 +8,8 @@ pub struct RedisQueue {
     pub kind: KeyKind,
     /// The lists, sorted sets or hashes that hold elements while they are in flight.
     pub processing: Vec<KeyPattern>,
+    /// The commands that return an element from a live worker to the queue. `{job}` stands for it.
+    pub expire: Vec<String>,
     /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.
@@ -54,9 +56,10 @@ impl RedisQueue {
 
     /// Returns whether a taken element can become available again after a timeout, as in SQS.
     pub fn has_visibility(&self) -> bool {
-        matches!(
-            self.kind,
-            KeyKind::Stream { .. } | KeyKind::Sorted { claim: Some(_), .. }
-        )
+        !self.expire.is_empty()
+            || matches!(
+                self.kind,
+                KeyKind::Stream { .. } | KeyKind::Sorted { claim: Some(_), .. }
+            )
     }
 }

@@ -49,6 +49,14 @@ keys! {
         default: Described("none; a member is received when it is popped"),
         example: "arq:in-progress:{job}",
     }
+    /// With `processing`: the commands that take an element from a worker that is still running, and return
+    /// it to the queue, as the library does after a lease has expired. They run as one script. Spaces
+    /// separate their words, and `{job}` stands for the element.
+    EXPIRE("expire") {
+        shape: AnyOf(&[Text, List(&Text)]),
+        default: Described("none; a second delivery is not tested"),
+        example: "LMOVE jobs:processing jobs LEFT RIGHT",
+    }
     /// The name of this queue's dead-letter queue, as written in the manifest.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
     /// Set this to `false` if no process receives from the queue. Without it, messages in that
@@ -98,6 +106,7 @@ fn read_queue<'n>(
     Some(RedisQueue {
         kind,
         processing,
+        expire: table.or_default(cx, RedisQueueKeys::EXPIRE, super::sql::read_words)?,
         dead_letter,
         unconsumed: !table.flag(cx, RedisQueueKeys::CONSUMED)?,
     })

@@ -119,7 +119,11 @@ fn read_queue<'n>(
 }
 
 /// Reads a string or a list of strings.
-fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
+pub(super) fn read_words<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    key_path: &str,
+) -> Option<Vec<String>> {
     read_each(one_or_many(node), |node| {
         text(cx, node, key_path).map(str::to_owned)
     })

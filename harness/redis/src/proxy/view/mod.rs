@@ -216,6 +216,24 @@ impl QueueView {
         self.state().handle_orphan(receipt)
     }
 
+    /// Marks a delivered element as waiting, if its queue has `expire` commands. Returns those and the element.
+    pub(crate) fn requeue(&self, receipt: &str) -> Option<(&[String], Bytes)> {
+        let mut state = self.state();
+        let number = state.delivered_as(receipt)?;
+        state.elements.update(number, |element| {
+            let queue = self
+                .queues
+                .values()
+                .find(|queue| queue.name() == element.queue)?;
+            if queue.expire.is_empty() || !matches!(element.location, Location::Processing(_)) {
+                return None;
+            }
+            element.location = Location::Waiting;
+            element.owner = None;
+            Some((&queue.expire[..], element.text.clone()))
+        })
+    }
+
     /// Finishes the elements that `caller` popped but never stored in a processing key. Polling the
     /// same queue again on the same connection implies that the caller is done.
     fn finish_popped(
@@ -1149,13 +1167,18 @@ impl ViewState {
         number
     }
 
-    fn handle_orphan(&mut self, receipt: &str) -> OrphanAction {
+    /// Returns the number of the element whose latest delivery has this receipt.
+    fn delivered_as(&self, receipt: &str) -> Option<u64> {
         let is_match =
             |element: &TrackedElement| element.deliveries > 0 && element.receipt() == receipt;
         let id = receipt
             .rsplit_once('~')
             .map(|(id, _)| IndexKey::Id(id.to_owned()));
-        let Some(number) = id.and_then(|id| self.elements.find(&id, is_match)) else {
+        self.elements.find(&id?, is_match)
+    }
+
+    fn handle_orphan(&mut self, receipt: &str) -> OrphanAction {
+        let Some(number) = self.delivered_as(receipt) else {
             return OrphanAction::Leave;
         };
         self.elements.update(number, |element| element.owner = None);

@@ -19,6 +19,7 @@ pub(super) fn worker(start: u32) -> Caller {
 
 pub(super) fn queue(kind: KeyKind, processing: &[&str]) -> RedisQueue {
     RedisQueue {
+        expire: Vec::new(),
         kind,
         processing: processing
             .iter()
