@@ -81,6 +81,8 @@ impl Request {
     pub(crate) fn messages_for(&self, fault: FaultKind) -> u32 {
         self.messages.unwrap_or(match fault {
             FaultKind::Terminate if !self.every => DEFAULT_BATCH,
+            // The second job gets a child that has been used before.
+            FaultKind::KillChild if !self.every => 2,
             _ => 1,
         })
     }
