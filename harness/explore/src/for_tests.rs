@@ -108,6 +108,7 @@ pub(crate) fn flow(names: &str) -> Flow {
         reply: ReplyKind::Data,
         kind: kind_of(name),
         source: None,
+        job: None,
     });
     Flow {
         calls: calls.collect(),
@@ -157,6 +158,7 @@ pub(crate) fn call(name: &str, millis: u64) -> AnsweredCall {
         sent: 0,
         received: 0,
         settled: 0,
+        job: None,
     }
 }
 

@@ -60,6 +60,9 @@ pub(crate) struct FlowCall {
     /// Only people read this. It affects no verdict and no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<Source>,
+    /// The name of the job that the call enqueues, takes or finishes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) job: Option<String>,
 }
 
 /// The code that makes a call.
@@ -195,6 +198,24 @@ impl FlowCall {
             kind: CallKind::of(answered, manifest),
             is_awaited: answered.is_awaited,
             source: None,
+            job: answered.job.clone(),
+        }
+    }
+
+    /// Says what a library's call does, such as "takes the job `mail`". Returns `None` if the call's own
+    /// name says more.
+    pub(crate) fn purpose(&self) -> Option<String> {
+        let verb = match self.kind {
+            CallKind::Receive | CallKind::Take => "takes",
+            // A commit is named after its statements, which may be the application's.
+            _ if matches!(self.call.signature, Signature::Commit(_)) => return None,
+            CallKind::Enqueue => "enqueues",
+            CallKind::Acknowledge => "finishes",
+            _ => return None,
+        };
+        match &self.job {
+            Some(job) => Some(format!("{verb} the job `{job}`")),
+            None => is_script(&self.call).then(|| format!("{verb} the job")),
         }
     }
 
@@ -202,6 +223,31 @@ impl FlowCall {
     pub(crate) fn writes(&self, difference: &Difference) -> bool {
         may_name(&self.call, difference)
     }
+}
+
+/// Passes the names of delivered jobs on to the calls that enqueue and finish them.
+fn name_jobs(mut calls: Vec<FlowCall>) -> Vec<FlowCall> {
+    for index in 0..calls.len() {
+        let (earlier, later) = calls.split_at(index);
+        let call = &calls[index];
+        let candidates = match call.kind {
+            CallKind::Enqueue => later,
+            CallKind::Acknowledge => earlier,
+            _ => continue,
+        };
+        let mut names = candidates
+            .iter()
+            .filter(|other| {
+                other.kind.is_delivery() && other.call.dependency == call.call.dependency
+            })
+            .map(|delivery| delivery.job.clone());
+        // Jobs can overtake each other, so the order does not tell which of several is meant.
+        let name = names
+            .next()
+            .filter(|first| names.all(|other| other == *first));
+        calls[index].job = name.flatten();
+    }
+    calls
 }
 
 fn is_script(call: &NormalizedCall) -> bool {
@@ -288,7 +334,7 @@ impl Flow {
         });
         Self {
             kind,
-            calls: calls.into_iter().map(|(_, call)| call).collect(),
+            calls: name_jobs(calls.into_iter().map(|(_, call)| call).collect()),
             servers: servers.map(|(name, _)| name.clone()).collect(),
             databases: databases.map(|(name, _)| name.clone()).collect(),
             libraries: libraries.collect(),
@@ -303,6 +349,15 @@ impl Flow {
             .map(|covering| covering.source.as_ref());
         let first = sources.next()?;
         first.filter(|_| sources.all(|source| source == first))
+    }
+
+    /// Returns the [purpose](FlowCall::purpose) of a call, if all such calls have the same one.
+    pub(crate) fn purpose_of(&self, call: &NormalizedCall) -> Option<String> {
+        let same = self.calls.iter().filter(|other| other.call.covers(call));
+        let mut purposes = same.map(FlowCall::purpose);
+        purposes
+            .next()
+            .filter(|first| purposes.all(|other| other == *first))?
     }
 
     pub(crate) fn has_sources(&self) -> bool {
@@ -408,17 +463,21 @@ impl Flow {
     /// Returns the name of `call` in backticks, with its number if its process has made such a call
     /// before.
     pub(crate) fn quote(&self, call: &FlowCall) -> String {
-        let name = short_name(&call.call);
+        let name_of = |call: &FlowCall| match call.purpose() {
+            Some(purpose) => format!("the call that {purpose}"),
+            None => format!("`{}`", short_name(&call.call)),
+        };
+        let name = name_of(call);
         let own = self.calls_of(call.process.as_str());
         // Compare addresses, because a flow can contain equal calls. `call` must point into `self`.
         let earlier = own.take_while(|other| !std::ptr::eq(*other, call));
         let is_alike = |other: &&FlowCall| {
             (other.kind == CallKind::Read) == (call.kind == CallKind::Read)
-                && short_name(&other.call) == name
+                && name_of(other) == name
         };
         match earlier.filter(is_alike).count() {
-            0 => format!("`{name}`"),
-            earlier => format!("`{name}` (call {})", earlier + 1),
+            0 => name,
+            earlier => format!("{name} (call {})", earlier + 1),
         }
     }
 

@@ -106,6 +106,16 @@ impl TestPlan {
                 let index = known.iter().position(|candidate| Some(candidate) == point);
                 (role.is_none(), role, point.map(|point| point.phase), index)
             });
+            for test in &mut found {
+                // Only its dozen keys or its page of SQL would tell such a call from the library's others.
+                if let Some(call) = flow.target(test)
+                    && let Some(purpose) = call.purpose()
+                {
+                    test.location = test
+                        .location
+                        .replace(&format!("\"{}\"", call.call), &format!("it {purpose}"));
+                }
+            }
             tests.append(&mut found);
             // These points do not depend on the message, so one kind is enough for them.
             idle.clear();

@@ -11,6 +11,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use regex::Regex;
 use rehearsal_core::normalized::Signature;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
@@ -73,6 +74,9 @@ pub struct Preset {
     /// that it takes several values, and `...` alone stands for positional arguments.
     #[serde(default)]
     pub queue_arguments: Vec<String>,
+    /// Whether one process can run several jobs at once, so that they share its memory.
+    #[serde(default)]
+    pub is_concurrent: bool,
     default_queue: String,
     redis: Option<Transport>,
     postgres: Option<Transport>,
@@ -97,6 +101,9 @@ struct Transport {
     recovery: Option<Duration>,
     #[serde(default)]
     windows: Vec<KnownWindow>,
+    /// Its first group is the name of a job.
+    #[serde(default, deserialize_with = "pattern_with_group")]
+    job_name: Option<Regex>,
 }
 
 /// A place at which a library itself loses or strands a job.
@@ -328,6 +335,13 @@ impl Library {
         &self.transport.windows
     }
 
+    /// Returns the name of a job, given its message and a function for the reply that delivers it.
+    pub fn job_name(&self, message: &str, reply: impl FnOnce() -> String) -> Option<String> {
+        let pattern = self.transport.job_name.as_ref()?;
+        let find = |text: &str| Some(pattern.captures(text)?.get(1)?.as_str().to_owned());
+        find(message).or_else(|| find(&reply()))
+    }
+
     /// Returns whether the only queue is the library's default queue.
     pub fn is_default(&self) -> bool {
         let default = self.transport.default_queue.as_ref();
@@ -438,6 +452,19 @@ fn substitute(value: &Value, queue: &str) -> Value {
         }
         other => other.clone(),
     }
+}
+
+fn pattern_with_group<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Regex>, D::Error> {
+    let pattern =
+        Regex::new(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)?;
+    if pattern.captures_len() < 2 {
+        return Err(serde::de::Error::custom(
+            "`job_name` needs parentheses around the name",
+        ));
+    }
+    Ok(Some(pattern))
 }
 
 fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {

@@ -205,6 +205,7 @@ impl Survey {
                 .and_then(|origins| origins.get(&call.connection));
             entries.answered.push(AnsweredCall {
                 call: surveyed,
+                job: job_name(manifest, call, reply, &effects),
                 is_from_child: origin == Some(&true),
                 is_awaited,
                 answered: self.shared.time().now(),
@@ -355,6 +356,8 @@ pub struct AnsweredCall {
     pub received: usize,
     /// The number of queue messages that the call deleted or released.
     pub settled: usize,
+    /// The name of the first job that the call received, if a preset can tell.
+    pub job: Option<String>,
 }
 
 /// A call at which a fault was triggered.
@@ -366,6 +369,27 @@ pub struct Hit {
     /// See [`SurveyedCall::values`].
     pub values: [u64; 2],
     pub at: Instant,
+}
+
+fn job_name(
+    manifest: &Manifest,
+    call: &Call,
+    reply: &Reply,
+    effects: &[ConfirmedEffect],
+) -> Option<String> {
+    let message = effects.iter().find_map(|effect| match effect {
+        ConfirmedEffect::Delivered(message, _) => Some(message),
+        _ => None,
+    })?;
+    let library = manifest
+        .dependencies
+        .get(&call.dependency)?
+        .preset
+        .as_ref()?;
+    let response = reply.response()?;
+    library.job_name(&message.content.body, || {
+        String::from_utf8_lossy(&response.content()).into_owned()
+    })
 }
 
 /// See [`SurveyedCall::values`].
