@@ -231,6 +231,7 @@ pub(crate) fn test(fault: FaultKind, name: &str) -> TestCase {
         site: Site::Call(point),
         kind: None,
         against: None,
+        in_one_process: false,
         merged: Vec::new(),
         equivalents: Vec::new(),
         messages: 1,

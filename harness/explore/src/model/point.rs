@@ -103,6 +103,9 @@ pub struct TestCase {
     /// In a race: the kind of the second message, if it is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub against: Option<String>,
+    /// In a race: whether both jobs run in one process, so that they share its memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_one_process: bool,
     /// The site as the user sees it, without its process, such as `after "DeleteMessage"`.
     pub location: String,
     /// The locations of the equivalent crash points that this test covers too.
@@ -124,7 +127,7 @@ pub struct TestCase {
 /// The identity of a test: the kind, site and frequency of each of its faults. Unlike the test's
 /// description, it does not depend on which other calls the system makes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TestKey(Vec<(FaultKind, Site, bool)>, Load);
+pub struct TestKey(Vec<(FaultKind, Site, bool)>, Load, bool);
 
 impl CrashPoint {
     /// Describes the point as briefly as possible while telling it apart from all of `others`.
@@ -211,7 +214,7 @@ impl TestCase {
         let parts = self
             .parts()
             .map(|part| (part.fault, part.site.masked(), part.every));
-        TestKey(parts.collect(), self.load())
+        TestKey(parts.collect(), self.load(), self.in_one_process)
     }
 
     pub(crate) fn load(&self) -> Load {
@@ -263,7 +266,8 @@ impl TestCase {
                 part.every,
                 &part.kind,
                 &part.against,
-                part.races_its_repeat(),
+                // The first applies only to requests, and the second only to jobs.
+                part.races_its_repeat() || part.in_one_process,
             )) + &digest(&part.site)
         });
         ids.collect::<Vec<_>>().join("-")

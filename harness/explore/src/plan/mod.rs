@@ -29,7 +29,13 @@ use crate::model::point::{BadField, CrashPoint, Load, Phase, Site, TestCase, Tes
 use crate::model::request::Request;
 use crate::model::routine::Routine;
 use crate::model::trace::{Merge, Step, Trace};
-use crate::plan::race::{checked_writes, is_hold, is_queued_hold, is_work, unstable_calls};
+use crate::plan::race::{
+    checked_writes, is_hold, is_queued_hold, is_work, may_share_memory, unstable_calls,
+};
+
+/// A job sets a shared variable from its arguments or from its first read, so holds at its first two calls
+/// let another job overwrite it.
+const MAX_MEMORY_RACES: usize = 2;
 
 /// The tests of an exploration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -610,6 +616,25 @@ impl Planner<'_> {
             });
             tests.extend(holds.map(|point| at(point, other)));
         }
+        let shared = points
+            .clone()
+            .filter(|point| self.is_concurrent(&point.process) && may_share_memory(flow, point));
+        tests.extend(
+            shared
+                .take(if request.thorough {
+                    usize::MAX
+                } else {
+                    MAX_MEMORY_RACES
+                })
+                .map(|point| {
+                    let test = at(point, flow);
+                    TestCase {
+                        in_one_process: true,
+                        location: format!("{}, in one process", test.location),
+                        ..test
+                    }
+                }),
+        );
         // A client that has timed out repeats its request while the first one is still running.
         let submit = self.manifest().messages.submit_of(flow.kind.as_deref());
         if let Some(api) = submit
@@ -644,6 +669,20 @@ impl Planner<'_> {
             }
         }
         tests
+    }
+
+    /// Returns whether one instance of `role` may run several jobs at once.
+    fn is_concurrent(&self, role: &RoleName) -> bool {
+        let manifest = self.manifest();
+        let mut queues = manifest
+            .processes
+            .get(role)
+            .into_iter()
+            .flat_map(|process| &process.consumes);
+        queues.any(|(dependency, _)| {
+            let library = manifest.dependencies[dependency].preset.as_ref();
+            library.is_some_and(|library| library.preset.is_concurrent)
+        })
     }
 
     /// Returns two tests for each top-level field of a queue message, except for those that identify
@@ -853,6 +892,7 @@ impl Planner<'_> {
             equivalents: Vec::new(),
             kind: self.load.kind.clone(),
             against: None,
+            in_one_process: false,
             messages: self.load.messages,
             every: self.scope.request.every,
             then: None,

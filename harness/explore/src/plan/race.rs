@@ -275,6 +275,21 @@ pub(crate) fn is_work(flow: &Flow, point: &CrashPoint) -> bool {
     held.is_some_and(|(call, _)| Access::of(call).is_some() || call.kind == CallKind::Request)
 }
 
+/// Returns whether `point` is before a call of a job's own code, during which another job of the same process
+/// can change a variable.
+pub(crate) fn may_share_memory(flow: &Flow, point: &CrashPoint) -> bool {
+    let Some((held, earlier)) = actor(flow, point).filter(|_| point.reply.is_none()) else {
+        return false;
+    };
+    earlier.first().is_some_and(|call| call.kind.is_delivery())
+        && earlier
+            .iter()
+            .chain([&held])
+            .all(|call| call.kind != CallKind::Acknowledge)
+        && is_work(flow, point)
+        && !flow.uses_library(&held.call)
+}
+
 /// Returns the writes that only one fault-free run made, to a table or a route that their process
 /// otherwise leaves alone. Other irregular calls, such as the renewal of a lease, depend on timing
 /// even in a correct system.

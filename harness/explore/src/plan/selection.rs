@@ -70,6 +70,8 @@ impl Selection {
         let is_between_writes =
             is_uncommitted(target) && earlier.last().copied().is_some_and(is_uncommitted);
         let is_useful = match test.fault {
+            // No proxy sees the state that these jobs share.
+            FaultKind::Race if test.in_one_process => true,
             // An equal actor sees the same at the commit, and takes its locks in the same order.
             FaultKind::Race | FaultKind::Redelivered
                 if is_between_writes && test.against.is_none() =>

@@ -91,7 +91,9 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         test.fault.overlaps()
             || test.fault == FaultKind::Race && needs_twin && !process.is_singleton
     };
-    if let Some(process) = manifest.processes.get(&role).filter(is_scalable) {
+    if test.in_one_process {
+        plan.set_instances(role.clone(), 1);
+    } else if let Some(process) = manifest.processes.get(&role).filter(is_scalable) {
         plan.set_instances(role.clone(), process.instances.max(2));
         if test.fault == FaultKind::Race && !test.races_at_startup() {
             plan.set_delivery_order(DeliveryOrder::Spread);
@@ -601,8 +603,9 @@ impl FaultPhase<'_> {
             Ok((has_run, is_late))
         };
         let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
-        let unopposed =
-            (!has_run).then(|| "no other job or request ran while the call was held".to_owned());
+        // A process that runs one job at a time has no such race.
+        let unopposed = (!has_run && !test.in_one_process)
+            .then(|| "no other job or request ran while the call was held".to_owned());
         Ok((
             rejection.map(|rejection| rejection.reason).or(unopposed),
             has_timed_out,

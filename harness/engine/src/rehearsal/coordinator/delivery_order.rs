@@ -22,6 +22,9 @@ const TURN_PAUSE: Duration = Duration::from_millis(200);
 /// How long a process that has got a message waits before it can ask for another. That is enough
 /// for most jobs to reach the call at which they are held.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
+/// A library that runs several jobs at once may renew their leases on the connection of its polls, so those
+/// wait only during this part of a hold. A lease of `BullMQ` survives a delay of 15 seconds.
+const MAX_SHARED_WAIT: Duration = Duration::from_secs(10);
 /// How often a waiting call checks whether it may go on.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -58,6 +61,7 @@ struct GateState {
     delivered: HashMap<Incarnation, Instant>,
     /// The process whose call a test holds.
     held: Option<Incarnation>,
+    held_since: Option<Instant>,
     batch: Option<Batch>,
 }
 
@@ -175,7 +179,9 @@ impl DeliveryGate {
     }
 
     pub(crate) fn set_held(&self, process: Option<Incarnation>) {
-        self.state().held = process;
+        let mut state = self.state();
+        state.held_since = process.is_some().then(Instant::now);
+        state.held = process;
     }
 
     /// Returns whether calls have to pass through the gate.
@@ -261,8 +267,16 @@ impl DeliveryGate {
         }
     }
 
-    pub(super) async fn wait_to_poll(&self, process: &Incarnation) {
+    pub(super) async fn wait_to_poll(&self, process: &Incarnation, is_concurrent: bool) {
         while !self.state().may_poll(process, Instant::now()) {
+            if is_concurrent
+                && self
+                    .state()
+                    .held_since
+                    .is_some_and(|since| since.elapsed() > MAX_SHARED_WAIT)
+            {
+                return;
+            }
             sleep(TICK).await;
         }
     }

@@ -202,10 +202,16 @@ impl Coordinator {
             .activity
             .polled_queues(call)
             .is_empty();
-        if is_poll {
-            return gate.wait_to_poll(process).await;
-        }
         let dependency = self.manifest().dependencies.get(&call.dependency);
+        if is_poll {
+            let library = dependency.and_then(|dependency| dependency.preset.as_ref());
+            return gate
+                .wait_to_poll(
+                    process,
+                    library.is_some_and(|library| library.preset.is_concurrent),
+                )
+                .await;
+        }
         let target = match dependency.map(|dependency| dependency.protocol) {
             Some(protocol) if protocol.is_database() => Target::Database,
             Some(protocol) if !protocol.is_service() => Target::Other,
