@@ -225,7 +225,9 @@ impl Clock {
         members.admit(&roots, &self.table, self.inode);
         // A timer can start or finish firing during the look at the threads.
         let was_firing = self.table.is_timer_firing();
-        Ok(members.are_asleep(&self.table, self.inode)? && !was_firing && !self.table.is_timer_firing())
+        Ok(members.are_asleep(&self.table, self.inode)?
+            && !was_firing
+            && !self.table.is_timer_firing())
     }
 }
 
@@ -359,7 +361,9 @@ impl Skipping<'_> {
         }
         self.is_confirmed = false;
         self.clock.table.advance(step);
-for process in self.clock.members().go_processes() { process.set_offset(self.clock.skipped()); }
+        for process in self.clock.members().go_processes() {
+            process.set_offset(self.clock.skipped());
+        }
         self.reached = now + step;
         self.has_stale_waits = true;
         // Leftover entries keep their count. Otherwise each step would try to wake them again.

@@ -66,7 +66,10 @@ impl Vdso {
             .chunks_exact(2)
             .find(|entry| u64::from_ne_bytes(entry[0]) == AT_SYSINFO_EHDR);
         let start = u64::from_ne_bytes(entry.ok_or(io::ErrorKind::Unsupported)?[1]);
-        let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"))?;
+        let memory = File::options()
+            .read(true)
+            .write(true)
+            .open(format!("/proc/{process}/mem"))?;
         Ok(Self {
             patch: start.saturating_add(read_word(&memory, start + SECTION_HEADERS)?),
             memory,
@@ -108,9 +111,11 @@ pub(crate) fn patch(process: i32, inode: u64, offset: Duration) -> io::Result<()
     vdso.set_offset(offset)?;
     vdso.memory.write_all_at(&CODE.concat(), code)?;
     vdso.memory.write_all_at(&[1], vdso.start + MARK_AT)?;
-    vdso.memory.write_all_at(&[&[JUMP], &distance[..4]].concat(), function)?;
+    vdso.memory
+        .write_all_at(&[&[JUMP], &distance[..4]].concat(), function)?;
     // This comes last, because it says that the patch is complete.
-    vdso.memory.write_all_at(&inode.to_ne_bytes(), vdso.patch + INODE_AT)
+    vdso.memory
+        .write_all_at(&inode.to_ne_bytes(), vdso.patch + INODE_AT)
 }
 
 /// A Go process that has been patched.
@@ -127,7 +132,12 @@ impl GoProcess {
     /// Returns `None` unless the process follows the clock whose table has this `inode`.
     pub(crate) fn open(id: i32, inode: u64) -> Option<Self> {
         let vdso = Vdso::open(id).ok().filter(|vdso| vdso.follows(inode))?;
-        Some(Self { id, vdso, wait: None, looked: Duration::ZERO })
+        Some(Self {
+            id,
+            vdso,
+            wait: None,
+            looked: Duration::ZERO,
+        })
     }
 
     pub(crate) fn set_offset(&self, offset: Duration) {
@@ -145,7 +155,9 @@ impl GoProcess {
         let unobserved = real_time.saturating_sub(self.looked);
         self.looked = real_time;
         if let Some(threads) = threads {
-            self.wait = threads.iter().find_map(|thread| self.wait_of(thread, now, unobserved));
+            self.wait = threads
+                .iter()
+                .find_map(|thread| self.wait_of(thread, now, unobserved));
         }
     }
 
@@ -184,7 +196,8 @@ mod tests {
 
     #[test]
     fn only_a_poll_with_a_timeout_waits_for_a_timer() {
-        let call = |number, timeout| poll_timeout(&format!("{number} 0x3 0x7f 0x80 {timeout} 0x0 0x0"));
+        let call =
+            |number, timeout| poll_timeout(&format!("{number} 0x3 0x7f 0x80 {timeout} 0x0 0x0"));
         assert_eq!(call(281, "0x3e8"), Some(Duration::from_secs(1)));
         assert_eq!(call(281, "0xffffffff"), None);
         assert_eq!(call(281, "0xffffffffffffffff"), None);

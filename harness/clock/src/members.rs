@@ -72,7 +72,7 @@ impl Members {
         }
         // The ID may belong to an unrelated process by now, which must never get a signal.
         let follows = |id| follows_clock(id, inode) || GoProcess::open(id, inode).is_some();
-arrivals.retain(|id| !self.processes.contains_key(id) && follows(*id));
+        arrivals.retain(|id| !self.processes.contains_key(id) && follows(*id));
         for id in roots.iter().chain(&arrivals) {
             self.processes.entry(*id).or_default();
         }
@@ -163,7 +163,9 @@ arrivals.retain(|id| !self.processes.contains_key(id) && follows(*id));
     }
 
     pub(crate) fn go_processes(&self) -> impl Iterator<Item = &GoProcess> {
-        self.processes.values().filter_map(|process| process.go.as_ref())
+        self.processes
+            .values()
+            .filter_map(|process| process.go.as_ref())
     }
 
     pub(crate) fn has_node(&self) -> bool {
@@ -221,7 +223,11 @@ arrivals.retain(|id| !self.processes.contains_key(id) && follows(*id));
 impl Process {
     fn look_at_go(&mut self, table: &Table) {
         if let Some(go) = &mut self.go {
-            go.look(self.has_run.then_some(&self.threads), table.now(), table.offset());
+            go.look(
+                self.has_run.then_some(&self.threads),
+                table.now(),
+                table.offset(),
+            );
         }
     }
 
@@ -269,15 +275,23 @@ impl Process {
             // A Go program that uses C has the library too, but only its C code calls that.
             let is_go = is_go(id);
             self.go = GoProcess::open(id, inode).filter(|_| is_go);
-            let follows = if is_go { self.go.is_some() } else { follows_clock(thread.id(), inode) };
+            let follows = if is_go {
+                self.go.is_some()
+            } else {
+                follows_clock(thread.id(), inode)
+            };
             if !follows {
-// It may have woken since its state was read, to exit or to load another program.
+                // It may have woken since its state was read, to exit or to load another program.
                 // A Go program waits for the supervisor while it is patched.
-if thread.is_supervised() || thread.stat().as_ref() != Some(&live_stat) {
+                if thread.is_supervised() || thread.stat().as_ref() != Some(&live_stat) {
                     return Ok(false);
                 }
-                let obstacle = if is_go { Obstacle::Go } else { Obstacle::NotLoaded };
-return Err(obstacle(live_stat.program.name));
+                let obstacle = if is_go {
+                    Obstacle::Go
+                } else {
+                    Obstacle::NotLoaded
+                };
+                return Err(obstacle(live_stat.program.name));
             }
             self.follows_as = Some(live_stat.program);
         }

@@ -3,7 +3,9 @@
 /// Something that does not follow the clock. Skipping would let its peers time out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("`{0}` is a Go program, which follows the clock only on x86-64 and if its connections are redirected")]
+    #[error(
+        "`{0}` is a Go program, which follows the clock only on x86-64 and if its connections are redirected"
+    )]
     Go(String),
     #[error(
         "`{0}` has not loaded the clock library; it is linked statically, or it was \

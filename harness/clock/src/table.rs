@@ -88,7 +88,14 @@ struct Entry {
 
 impl Wait {
     pub(crate) fn of_go(process: i32, thread: i32, deadline: Duration, length: Duration) -> Self {
-        Self { entry: None, thread: Some(thread), process, deadline, length, is_timer: false }
+        Self {
+            entry: None,
+            thread: Some(thread),
+            process,
+            deadline,
+            length,
+            is_timer: false,
+        }
     }
 
     pub(crate) fn is_of_go(&self) -> bool {
@@ -200,7 +207,8 @@ impl Table {
             // The library writes the deadline last, so it shows that the entry is complete.
             let deadline = Some(duration(deadline)).filter(|deadline| !deadline.is_zero())?;
             let owner = thread.load(SeqCst);
-            Some(Wait { entry: Some(Entry { index, owner }),
+            Some(Wait {
+                entry: Some(Entry { index, owner }),
                 thread: resolve(Id::parse(owner)),
                 process: resolve(Id::parse(process.load(SeqCst)))?,
                 deadline,
@@ -214,7 +222,7 @@ impl Table {
     /// Frees the entry of a thread that no longer exists.
     pub(crate) fn remove(&self, wait: &Wait) {
         let Some(entry) = wait.entry else { return };
-let [thread, _, deadline, ..] = &self.layout().waits[entry.index];
+        let [thread, _, deadline, ..] = &self.layout().waits[entry.index];
         if thread.load(SeqCst) == entry.owner {
             // The deadline is cleared first, because another thread can claim the entry as soon as
             // `thread` is zero.
@@ -266,7 +274,10 @@ pub(crate) fn vdso_clock_gettime() -> Option<u64> {
     }
     // SAFETY: Nothing is loaded, both names end with a zero, and `info` has only pointers.
     unsafe {
-        let vdso = libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD);
+        let vdso = libc::dlopen(
+            c"linux-vdso.so.1".as_ptr(),
+            libc::RTLD_LAZY | libc::RTLD_NOLOAD,
+        );
         let function = libc::dlsym(vdso, c"__vdso_clock_gettime".as_ptr());
         let mut info: libc::Dl_info = std::mem::zeroed();
         let is_found = libc::dladdr(function, &raw mut info) != 0;

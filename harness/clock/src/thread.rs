@@ -48,7 +48,8 @@ impl Thread {
             id,
             stat: open("stat")?,
             children: open("children")?,
-            wchan: open("wchan"), syscall: std::sync::OnceLock::new(),
+            wchan: open("wchan"),
+            syscall: std::sync::OnceLock::new(),
         })
     }
 

@@ -35,9 +35,9 @@ mod unavailable;
 
 pub use container::{Helper, LAUNCHER, LaunchError};
 pub use family::{Family, Identify, Relative};
+pub use hooks::{GoHooks, SocketWrite};
 #[cfg(target_os = "linux")]
 pub use linux::{check, contain_family, contain_launcher, contain_this_thread, needs_helper};
-pub use hooks::{GoHooks, SocketWrite};
 pub use machine::Machine;
 pub use policy::{Table, Target};
 pub use scope::{Event, FileUse, Report, Routes, Scope};

@@ -89,7 +89,8 @@ impl Table {
             fixed_port: None,
             is_isolated: false,
             observer: None,
-            notes_files: false, go_hooks: GoHooks::default(),
+            notes_files: false,
+            go_hooks: GoHooks::default(),
         }
     }
 }

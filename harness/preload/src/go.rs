@@ -55,13 +55,18 @@ impl Image {
     /// Reads the number of `size` bytes that lies `offset` bytes after `start`.
     fn number(&self, start: u64, offset: u64, size: usize) -> Option<u64> {
         let mut bytes = [0; 8];
-        self.0.read_exact_at(&mut bytes[..size], start.checked_add(offset)?).ok()?;
+        self.0
+            .read_exact_at(&mut bytes[..size], start.checked_add(offset)?)
+            .ok()?;
         Some(u64::from_le_bytes(bytes))
     }
 
     fn bytes(&self, start: u64, offset: u64, limit: usize) -> Option<Vec<u8>> {
         let mut bytes = vec![0; limit];
-        let length = self.0.read_at(&mut bytes, start.checked_add(offset)?).ok()?;
+        let length = self
+            .0
+            .read_at(&mut bytes, start.checked_add(offset)?)
+            .ok()?;
         bytes.truncate(length);
         Some(bytes)
     }
@@ -104,14 +109,23 @@ impl Tables {
         let program = Image::open(thread, "exe")?;
         let memory = Image::open(thread, "mem")?;
         let header = program.section(".gopclntab")?.start;
-        memory.number(header, 0, 8).filter(|start| *start == HEADER)?;
+        memory
+            .number(header, 0, 8)
+            .filter(|start| *start == HEADER)?;
         // `moduledata` starts with the header's address. It has its own section since Go 1.26.
-        let data = program.section(".go.module").or_else(|| program.section(".noptrdata"))?;
+        let data = program
+            .section(".go.module")
+            .or_else(|| program.section(".noptrdata"))?;
         let length = (data.end - data.start).min(program.0.metadata().ok()?.len());
         let bytes = memory.bytes(data.start, 0, length.try_into().ok()?)?;
         let (words, _) = bytes.as_chunks::<8>();
-        let index = words.iter().position(|word| *word == header.to_le_bytes())?;
-        Some(Self { memory, module: data.start + 8 * index as u64 })
+        let index = words
+            .iter()
+            .position(|word| *word == header.to_le_bytes())?;
+        Some(Self {
+            memory,
+            module: data.start + 8 * index as u64,
+        })
     }
 
     /// Returns the frames of a `thread` that sleeps in a system call, from the innermost on.
@@ -157,10 +171,13 @@ impl Tables {
     }
 
     fn inlined_call(&self, function: u64, position: u64) -> Option<u64> {
-        let count = self.field(function, NPCDATA).filter(|count| *count > PCDATA_INL_TREE_INDEX)?;
+        let count = self
+            .field(function, NPCDATA)
+            .filter(|count| *count > PCDATA_INL_TREE_INDEX)?;
         let index = self.value(function, PCDATA + 4 * PCDATA_INL_TREE_INDEX, position)?;
         let tree = self.field(function, PCDATA + 4 * (count + FUNCDATA_INL_TREE))?;
-        self.table(GOFUNC)?.checked_add(tree + index * INLINED_CALL_LEN)
+        self.table(GOFUNC)?
+            .checked_add(tree + index * INLINED_CALL_LEN)
     }
 
     /// Returns the `_func` whose code has `address`, and the position in that code.
@@ -177,14 +194,24 @@ impl Tables {
                 range.end = middle;
             }
         }
-        let function = self.table(PCLNTABLE)?.checked_add(self.field(list, 8 * range.start + 4)?)?;
-        Some((function, target.checked_sub(self.field(list, 8 * range.start)?)?))
+        let function = self
+            .table(PCLNTABLE)?
+            .checked_add(self.field(list, 8 * range.start + 4)?)?;
+        Some((
+            function,
+            target.checked_sub(self.field(list, 8 * range.start)?)?,
+        ))
     }
 
     /// Looks `position` up in the table to which a `field` of `function` refers.
     fn value(&self, function: u64, field: u64, position: u64) -> Option<u64> {
         let start = self.field(function, field).filter(|start| *start != 0)?;
-        look_up(&self.memory.bytes(self.table(PCTAB)?, start, MAX_TABLE_LEN)?, position)
+        look_up(
+            &self
+                .memory
+                .bytes(self.table(PCTAB)?, start, MAX_TABLE_LEN)?,
+            position,
+        )
     }
 
     fn table(&self, index: u64) -> Option<u64> {
@@ -207,7 +234,10 @@ fn registers(thread: i32) -> Option<(u64, u64)> {
         }
         std::thread::yield_now();
     };
-    let mut numbers = call.trim_end().rsplit(" 0x").map(|digits| u64::from_str_radix(digits, 16));
+    let mut numbers = call
+        .trim_end()
+        .rsplit(" 0x")
+        .map(|digits| u64::from_str_radix(digits, 16));
     let counter = numbers.next()?.ok()?;
     Some((numbers.next()?.ok()?, counter))
 }
@@ -216,7 +246,9 @@ fn registers(thread: i32) -> Option<(u64, u64)> {
 /// value in zigzag encoding, and the number of bytes of code for which the new value holds.
 fn look_up(table: &[u8], position: u64) -> Option<u64> {
     let mut numbers = table.split_inclusive(|byte| byte & 0x80 == 0).map(|bytes| {
-        bytes.iter().rfold(0_u32, |number, byte| number << 7 | u32::from(byte & 0x7f))
+        bytes
+            .iter()
+            .rfold(0_u32, |number, byte| number << 7 | u32::from(byte & 0x7f))
     });
     let mut value = -1_i64;
     let mut end = 0;

@@ -9,8 +9,8 @@
 //!
 //! The library holds no policy. It reads what the harness has decided, and reports what it has seen.
 
-mod library;
 pub mod go;
+mod library;
 pub mod stacks;
 
 pub use library::{Library, Variables};

@@ -96,7 +96,11 @@ pub(super) fn program(access: Access) -> nix::Result<Vec<sock_filter>> {
 pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock_filter>> {
     let mut rules = rules(access);
     if table.notes_files {
-        rules.extend(FILE_CALLS.iter().map(|call| (call.number, When::Always, NOTIFY)));
+        rules.extend(
+            FILE_CALLS
+                .iter()
+                .map(|call| (call.number, When::Always, NOTIFY)),
+        );
     }
     if table.go_hooks.on_write.is_some() && access == Access::Borrow {
         rules.push((libc::SYS_write, When::WithoutLibc, NOTIFY));

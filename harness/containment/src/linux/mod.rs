@@ -70,7 +70,7 @@ pub fn contain_family(routes: Routes, identify: Identify) -> io::Result<Family> 
 
 fn contain_with(routes: Routes, access: Access, family: Option<Family>) -> io::Result<()> {
     let filter = filter::program_for(access, routes.table())?;
-let (sender, receiver) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     // The supervisor starts first. Otherwise it would inherit the filter, and wait for itself.
     thread::Builder::new()
         .name(format!("contain {}", routes.table().process))

@@ -143,7 +143,13 @@ pub(super) fn bytes_written(socket: &Socket) -> Option<u64> {
     let mut size = u32::try_from(size_of_val(&info)).ok()?;
     // SAFETY: the kernel writes at most `size` bytes.
     let result = unsafe {
-        getsockopt(socket.as_raw_fd(), IPPROTO_TCP, TCP_INFO, info.as_mut_ptr().cast(), &raw mut size)
+        getsockopt(
+            socket.as_raw_fd(),
+            IPPROTO_TCP,
+            TCP_INFO,
+            info.as_mut_ptr().cast(),
+            &raw mut size,
+        )
     };
     let unsent = info[18] & u64::from(u32::MAX);
     let [.., sent, resent] = info;

@@ -153,8 +153,16 @@ impl Supervisor {
         let hooks = &self.shared.routes.table().go_hooks;
         if request.call == libc::SYS_rt_sigaction {
             // Without a new action, the call only asks for the old one.
-            let on_start = hooks.on_start.as_ref().filter(|_| request.arguments[1] != 0)?;
-            on_start(Caller::open(request.thread, &self.inspector).ok()?.process().ok()?);
+            let on_start = hooks
+                .on_start
+                .as_ref()
+                .filter(|_| request.arguments[1] != 0)?;
+            on_start(
+                Caller::open(request.thread, &self.inspector)
+                    .ok()?
+                    .process()
+                    .ok()?,
+            );
             return Some(());
         }
         let caller = Caller::open(request.thread, &self.inspector).ok()?;

@@ -680,7 +680,7 @@ impl Planner<'_> {
             .into_iter()
             .flat_map(|process| &process.consumes);
         queues.any(|(dependency, _)| {
-            let library = manifest.dependencies[dependency].preset.as_ref();
+            let library = manifest.dependencies[dependency].library();
             library.is_some_and(|library| library.preset.is_concurrent)
         })
     }

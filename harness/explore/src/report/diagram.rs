@@ -78,6 +78,7 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
                 arrow(
                     lane(by),
                     (call, flow.source_of(by.role.as_str(), call)),
+                    flow.purpose_of(call),
                     *kind,
                     (is_repeated && is_write).then_some("repeated"),
                 )
@@ -110,6 +111,7 @@ fn without_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
             rows.push(arrow(
                 it.process.to_string(),
                 (&it.call, it.source.as_ref()),
+                it.purpose(),
                 it.kind,
                 mark,
             ));
@@ -136,6 +138,7 @@ fn lane(process: &Incarnation) -> String {
 fn arrow(
     process: String,
     (call, source): (&NormalizedCall, Option<&Source>),
+    purpose: Option<String>,
     kind: CallKind,
     mark: Option<&str>,
 ) -> Row {
@@ -144,7 +147,7 @@ fn arrow(
     if kind.is_delivery() {
         std::mem::swap(&mut from, &mut to);
     }
-    let name = short_name(call)
+    let name = purpose.unwrap_or_else(|| short_name(call))
         + &source
             .map(|source| format!(", {}", source.label()))
             .unwrap_or_default();

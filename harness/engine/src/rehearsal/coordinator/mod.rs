@@ -204,7 +204,7 @@ impl Coordinator {
             .is_empty();
         let dependency = self.manifest().dependencies.get(&call.dependency);
         if is_poll {
-            let library = dependency.and_then(|dependency| dependency.preset.as_ref());
+            let library = dependency.and_then(|dependency| dependency.library());
             return gate
                 .wait_to_poll(
                     process,

@@ -381,11 +381,7 @@ fn job_name(
         ConfirmedEffect::Delivered(message, _) => Some(message),
         _ => None,
     })?;
-    let library = manifest
-        .dependencies
-        .get(&call.dependency)?
-        .preset
-        .as_ref()?;
+    let library = manifest.dependencies.get(&call.dependency)?.library()?;
     let response = reply.response()?;
     library.job_name(&message.content.body, || {
         String::from_utf8_lossy(&response.content()).into_owned()

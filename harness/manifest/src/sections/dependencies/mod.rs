@@ -75,6 +75,11 @@ pub struct UsedPreset {
 }
 
 impl Dependency {
+    /// Returns the worker library that `uses` names.
+    pub fn library(&self) -> Option<&Library> {
+        self.preset.as_ref().map(|preset| &preset.library)
+    }
+
     /// Returns the routes of an HTTP dependency. Other protocols have none.
     pub fn routes(&self) -> &[Route] {
         let service = self.config.get::<HttpConfig>();
