@@ -125,6 +125,7 @@ impl LeasedQueues {
             let created = request.send().await;
             let created = created.map_err(|error| (queue.clone(), describe_error(&error)))?;
             let url = created.queue_url().unwrap_or_default().to_owned();
+            self.names.record_url(&url);
             let leased = LeasedQueue {
                 name,
                 url,

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use sha2::{Digest as _, Sha256};
 
@@ -23,6 +23,8 @@ pub struct QueueNames {
     prefix: String,
     /// Whether the server is external, so that requests for anything else must be refused.
     is_confined: bool,
+    /// The account in the URLs of the server, once a queue has been created.
+    account: OnceLock<String>,
     seen: Mutex<SeenNames>,
 }
 
@@ -43,6 +45,10 @@ pub struct Undeclared {
     pub is_missing: bool,
 }
 
+fn is_account(text: &str) -> bool {
+    text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 impl QueueNames {
     /// Creates a mapping in which server-side names start with `prefix` and a hyphen.
     pub fn with_prefix(prefix: &str) -> Self {
@@ -57,6 +63,21 @@ impl QueueNames {
         Self {
             is_confined: true,
             ..Self::with_prefix(prefix)
+        }
+    }
+
+    /// Learns the account from the URL that the server has given a queue.
+    pub(crate) fn record_url(&self, url: &str) {
+        if let Some(account) = url.rsplit('/').nth(1).filter(|part| is_account(part)) {
+            self.account.get_or_init(|| account.to_owned());
+        }
+    }
+
+    /// Replaces the account that ends `path` with the server's. A system often has its real one in a URL.
+    pub(super) fn with_own_account(&self, path: &str) -> String {
+        match (path.rsplit_once('/'), self.account.get()) {
+            (Some((start, account)), Some(own)) if is_account(account) => format!("{start}/{own}"),
+            _ => path.to_owned(),
         }
     }
 

@@ -181,7 +181,13 @@ impl Rewriter<'_> {
         let new = match path.trim_end_matches('/').rsplit_once('/') {
             Some((account, name)) if !name.is_empty() => {
                 let new = self.name(name);
-                [origin, account, "/", new.as_deref().unwrap_or(name)].concat()
+                [
+                    origin,
+                    &self.names.with_own_account(account),
+                    "/",
+                    new.as_deref().unwrap_or(name),
+                ]
+                .concat()
             }
             _ => [origin, path].concat(),
         };
@@ -366,5 +372,13 @@ mod tests {
             &message("run-1-jobs"),
         );
         assert_eq!(seen.unwrap(), message("jobs"));
+    }
+
+    #[test]
+    fn any_account_leads_to_that_of_the_server() {
+        let names = QueueNames::default();
+        names.record_url("http://server/000000000000/jobs");
+        assert_eq!(names.with_own_account("/123456789012"), "/000000000000");
+        assert_eq!(names.with_own_account("/queue"), "/queue");
     }
 }
