@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+use indexmap::IndexMap;
 use regex::Regex;
 use rehearsal_core::ids::RoleName;
 use rehearsal_manifest::{Editor, Manifest, NewValue};
@@ -95,37 +96,29 @@ pub(super) fn add(
 
 /// Returns the name and the keys of the queue that the statements in `own` consume.
 fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option<(String, String)> {
-    let writes = |statements: &[&Statement], table: &str, is_insert: bool| -> Vec<String> {
-        let is_match = |sql: &String| {
-            WRITE.captures_iter(sql).any(|captures| {
-                plain_name(&captures[2]) == plain_name(table)
-                    && captures[1].eq_ignore_ascii_case("insert into") == is_insert
-            })
-        };
-        statements
-            .iter()
-            .map(|statement| with_values(statement))
-            .filter(is_match)
-            .collect()
-    };
-    let queues = own.iter().filter_map(|poll| {
-        let sql = with_values(poll);
-        let normalized = poll.normalized();
-        let locks = sql.to_lowercase().contains("skip locked");
-        let repeats = || {
-            own.iter()
-                .filter(|other| other.normalized() == normalized)
-                .count()
-                >= messages + MIN_EXTRA_POLLS
-        };
+    let inserts = writes_by_table(all, true);
+    let changes = writes_by_table(own, false);
+    // A worker repeats a poll thousands of times, so each distinct statement is examined once.
+    let mut distinct: IndexMap<_, Vec<&Statement>> = IndexMap::new();
+    for statement in own {
+        distinct
+            .entry(statement.normalized())
+            .or_default()
+            .push(statement);
+    }
+    let queues = distinct.values().filter_map(|polls| {
+        let sql = with_values(polls[0]);
+        let is_poll =
+            sql.to_lowercase().contains("skip locked") || polls.len() >= messages + MIN_EXTRA_POLLS;
+        // Any other `from` names a subquery, or a table that only filters the jobs.
         let source = SOURCE
             .captures_iter(&sql)
-            .last()
-            .filter(|_| locks || repeats())?;
+            .filter(|source| is_poll && changes.contains_key(&plain_name(&source[1])))
+            .last()?;
         let table = &source[1];
         let rest = &sql[source.get(0)?.end()..];
-        let changes = writes(own, table, false);
-        if writes(all, table, true).len() < messages.max(1) || changes.is_empty() {
+        let changes = &changes[&plain_name(table)];
+        if inserts.get(&plain_name(table))?.len() < messages.max(1) {
             return None;
         }
         let mut keys = vec![("table", table.replace('"', ""))];
@@ -139,9 +132,11 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
         }) {
             return None;
         }
-        let polls = own.iter().filter(|other| other.normalized() == normalized);
-        let polls: Vec<String> = polls.map(|poll| unqualified(&with_values(poll))).collect();
-        waiting.retain(|term| !selects_kind(term, &polls, &changes));
+        let polls: Vec<String> = polls
+            .iter()
+            .map(|poll| unqualified(&with_values(poll)))
+            .collect();
+        waiting.retain(|term| !selects_kind(term, &polls, changes));
         keys.extend(
             id.filter(|column| plain_name(column) != "id")
                 .map(|column| ("id", column)),
@@ -154,7 +149,7 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
                 waiting.join(" and ")
             },
         ));
-        let claimed = in_flight(&waiting, &changes);
+        let claimed = in_flight(&waiting, changes);
         let is_claim = claimed.is_some();
         keys.extend(claimed.map(|condition| ("in_flight", condition)));
         keys.extend(due.map(|due| ("due", due)));
@@ -168,6 +163,29 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
     // A worker may first ask whether there is any work. The poll that its claim undoes says more.
     let best = queues.min_by_key(|(is_claim, _)| !is_claim);
     best.map(|(_, queue)| queue)
+}
+
+/// Returns the SQL of the inserts, or else of the updates and deletes, by the plain name of their table.
+fn writes_by_table(statements: &[&Statement], is_insert: bool) -> BTreeMap<String, Vec<String>> {
+    let mut writes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    // Searching is slow, and most statements are repeats.
+    let mut known: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    for statement in statements {
+        let tables = known.entry(statement.sql.original()).or_insert_with(|| {
+            let sql = with_values(statement);
+            let found = WRITE
+                .captures_iter(&sql)
+                .filter(|write| write[1].eq_ignore_ascii_case("insert into") == is_insert);
+            found.map(|write| plain_name(&write[2])).collect()
+        });
+        for table in &*tables {
+            writes
+                .entry(table.clone())
+                .or_default()
+                .push(with_values(statement));
+        }
+    }
+    writes
 }
 
 /// Returns whether `term` only chooses one kind of job, for a worker that polls once for each kind.
