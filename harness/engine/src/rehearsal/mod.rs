@@ -638,6 +638,16 @@ impl Rehearsal {
         (self.dependencies.redirects).stacks(&process.to_string(), &positions.collect::<Vec<_>>())
     }
 
+    /// Waits until a process listens on each undeclared local port to which a command has sent HTTP, but at
+    /// most for `limit`.
+    pub async fn wait_for_called_ports(&self, limit: std::time::Duration) {
+        let keeper = self.timekeeper();
+        let deadline = keeper.time().now() + limit;
+        while self.dependencies.redirects.has_unbound_port() && keeper.time().now() < deadline {
+            keeper.pass(std::time::Duration::from_secs(1)).await;
+        }
+    }
+
     /// Archives the classes of the Java processes, so that later rehearsals start faster. That stops each
     /// of them for some seconds, once in a run.
     pub async fn save_classes(&self) {

@@ -59,6 +59,24 @@ pub(super) fn undeclared<'a>(
     queues.filter_map(move |(owner, queue)| (owner == dependency).then_some(queue))
 }
 
+/// Describes a worker that has handled a message although the manifest has no queue.
+pub(super) fn describe_unknown(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
+    let calls = &runs
+        .first()
+        .filter(|_| manifest.queues().next().is_none())?
+        .calls;
+    calls.iter().find_map(|recorded| {
+        let role = ObservedRun::role(recorded)?;
+        let process = manifest.processes.get(role)?;
+        let is_job = !process.listens && process.every.is_none() && !recorded.messages.is_empty();
+        is_job.then(|| format!(
+            "`{role}` gets its work from a queue or a library that is not known, so `explore` cannot deliver a job twice \
+             and compares the library's own records; its first call for a message goes to `{}`",
+            recorded.call.dependency
+        ))
+    })
+}
+
 /// Adds one queue unless it is there, and returns the description.
 pub(super) fn insert(
     editor: &mut Editor,

@@ -21,7 +21,7 @@ use rehearsal_run::{Interrupt, Scheduler, Slot};
 
 use super::late_work::LateWork;
 use super::observed::ObservedRun;
-use super::{addresses, edits, explorable, tables, tracebacks};
+use super::{addresses, edits, explorable, presets, queues, tables, tracebacks};
 
 /// A process often exits at the first address that it cannot use, so each one can take a round.
 const MAX_ROUNDS: u32 = 16;
@@ -35,6 +35,10 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(15);
 const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 /// The value at which database sequences start in each of the two rehearsals of a round.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
+/// A process gets this long to listen on a port that the submit command has called in vain.
+const MAX_LISTEN_DELAY: Duration = Duration::from_mins(1);
+
+const WRITE_A_PRESET: &str = "write a preset (docs/reference/presets.md#write-your-own-preset)";
 const EMPTY_REPLIES: &str = "the new routes reply with `{}`; if a job reads a reply, give its route \
     a `reply` like the real one, or the job fails before it does its work";
 
@@ -64,6 +68,8 @@ pub struct Recording {
     unsupported: Vec<String>,
     shared_ports: Vec<String>,
     has_new_routes: bool,
+    /// Says which queue is missing from the manifest, and why.
+    missing_queue: Option<String>,
 }
 
 /// The attempt to declare a table as a queue. Its conditions are inferred, so they may be wrong.
@@ -128,6 +134,7 @@ impl Recording {
             unsupported: Vec::new(),
             shared_ports: Vec::new(),
             has_new_routes: false,
+            missing_queue: None,
         }
     }
 
@@ -171,6 +178,8 @@ impl Recording {
             let has_routes = self.add_facts(|editor| edits::add_routes(editor, &manifest, runs));
             self.has_new_routes |= has_routes;
             if (has_addresses || has_routes) && self.rounds < MAX_ROUNDS {
+                // A library shows in its calls even if its jobs fail, which saves a round.
+                self.add_facts(|editor| presets::add(editor, &manifest, runs));
                 continue;
             }
             // The database may have rejected an inferred condition.
@@ -178,8 +187,7 @@ impl Recording {
                 && let TableQueue::Added(before, count) =
                     std::mem::replace(&mut self.table, TableQueue::Settled)
             {
-                self.editor = before;
-                self.added.truncate(count);
+                self.drop_table(before, count, "the system did not start");
                 continue;
             }
             let runs = result.map_err(|error| {
@@ -188,6 +196,12 @@ impl Recording {
                 RecordError::Round(error)
             })?;
             if self.learn(&manifest, &runs) == Step::Done {
+                if self.missing_queue.is_none() {
+                    self.missing_queue =
+                        queues::describe_unknown(&manifest, &runs).map(|problem| {
+                            format!("{problem}; declare it under `queues`, or {WRITE_A_PRESET}")
+                        });
+                }
                 return Ok((manifest, runs));
             }
         }
@@ -263,7 +277,11 @@ impl Recording {
     /// Explains the connections that no dependency can take, the ports that processes share, and
     /// the replies that are made up.
     pub fn warnings(&self) -> impl Iterator<Item = &str> {
-        let network = self.unsupported.iter().chain(&self.shared_ports);
+        let network = self
+            .unsupported
+            .iter()
+            .chain(&self.shared_ports)
+            .chain(&self.missing_queue);
         network
             .map(String::as_str)
             .chain(self.has_new_routes.then_some(EMPTY_REPLIES))
@@ -395,12 +413,23 @@ impl Recording {
                 self.added.len() > count
             }
             TableQueue::Added(before, count) if runs.iter().any(|run| !run.problems.is_empty()) => {
-                self.editor = before;
-                self.added.truncate(count);
+                let problem = runs.iter().flat_map(|run| &run.problems).next();
+                self.drop_table(before, count, problem.map_or("", String::as_str));
                 true
             }
             _ => false,
         }
+    }
+
+    /// Takes back a queue table, which is the addition with the index `count`.
+    fn drop_table(&mut self, before: Editor, count: usize, problem: &str) {
+        self.missing_queue = Some(format!(
+            "a table looks like the queue of a library that has no preset, but the run failed with this guess: \
+             `{}` ({problem}); correct its conditions and add it, or {WRITE_A_PRESET}",
+            self.added[count]
+        ));
+        self.editor = before;
+        self.added.truncate(count);
     }
 
     /// Returns whether the idle timeout in `manifest` was reduced to `INITIAL_IDLE_TIMEOUT`.
@@ -575,6 +604,8 @@ async fn submit_and_wait(
     let earlier = rehearsal.answered_calls(0).len();
     for message in messages {
         if let Submission::Rejected { reason, .. } = rehearsal.client().submit(message).await? {
+            // Otherwise the port of a process that is slow to listen would get a stub.
+            rehearsal.wait_for_called_ports(MAX_LISTEN_DELAY).await;
             return Ok(Some(Problem::Rejected(message.clone(), reason)));
         }
     }

@@ -475,6 +475,33 @@ impl Redirects {
         tokio::time::sleep(OBSTACLE_WAIT).await;
     }
 
+    /// Returns whether a command has sent HTTP to a local port for which no process has asked yet.
+    pub(super) fn has_unbound_port(&self) -> bool {
+        let all = sightings::collect(&self.scope.reports(), self.network.observer.as_ref());
+        let is_bound = |called: &str| {
+            all.iter().any(|sighting| matches!(sighting, Sighting::Bind { port, .. } if port.to_string() == called))
+        };
+        all.iter().any(|sighting| {
+            let Sighting::Connect {
+                role,
+                address,
+                protocol,
+            } = sighting
+            else {
+                return false;
+            };
+            !self
+                .network
+                .manifest
+                .processes
+                .contains_key(&RoleName::new(role.as_str()))
+                && protocol.as_deref() == Some("http")
+                && address
+                    .strip_prefix("localhost:")
+                    .is_some_and(|port| !is_bound(port))
+        })
+    }
+
     /// Returns the fixed ports that `process` has asked for, other than the one in its `listens`.
     pub(super) fn fixed_ports(&self, process: &str) -> Vec<u16> {
         let reports = self.scope.reports().into_iter();
