@@ -308,6 +308,8 @@ impl Skipping<'_> {
             self.wake_after(self.reached);
         }
         tokio::time::sleep((busy / 4).min(MAX_PAUSE)).await;
+        // Only what runs from now on counts. MySQL has a timer that fires during every pause of this length.
+        self.clock.members().have_run();
     }
 
     /// Returns the waits whose threads can react to a deadline.

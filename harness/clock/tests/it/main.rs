@@ -104,6 +104,13 @@ asyncio.run(asyncio.sleep(900))
 signal.signal(signal.SIGALRM, lambda *_: (print(int((time.time() - start) / 3600), flush=True), os._exit(0)))
 signal.alarm(900)
 os.read(os.pipe()[0], 1)";
+    ticker_after_work: "python3", "a.py", "
+import time
+start = time.time()
+while time.process_time() < 0.3: pass
+for tick in range(3000):
+    if time.time() < start + 3600: time.sleep(0.006)
+print(int((time.time() - start) / 3600))";
     bash: "bash", "a.sh", "
 start=$(date +%s)
 (sleep 1800 &) | cat
