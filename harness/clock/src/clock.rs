@@ -47,6 +47,13 @@ const CONFIRMATION: Duration = Duration::from_millis(25);
 /// A polling loop is found asleep at least once in this time, even on a busy machine.
 const COMPUTING: Duration = Duration::from_secs(1);
 
+/// While the system is busy, only the waits that end within this time get a new timeout. Waking all of them
+/// would keep a JVM busy.
+const REFRESH_AHEAD: Duration = Duration::from_millis(400);
+/// An idle database's waits of up to this length are its own upkeep, which may as well run in real time.
+/// MySQL has a dozen, and the longest takes 15 seconds.
+const MAX_UPKEEP: Duration = Duration::from_secs(16);
+
 /// What [`Clock::skip`] needs to know about the rehearsal.
 pub trait System {
     /// Returns the processes that the harness has started, with 0 for one that it cannot see. Returns `None` while the harness or a
@@ -55,6 +62,11 @@ pub trait System {
 
     /// Returns how far the clock moves next, or `None` to stop.
     fn next_step(&mut self) -> Option<Step>;
+
+    /// Returns the database servers that are running no statement.
+    fn idle_databases(&self) -> Vec<i32> {
+        Vec::new()
+    }
 
     /// Returns how many of the current [`Hold`]s belong to calls that are meant to wait long.
     fn abandoned_holds(&self) -> usize {
@@ -191,7 +203,8 @@ impl Clock {
         let mut skipping = Skipping {
             clock: self,
             reached: Duration::ZERO,
-            has_stale_waits: false,
+            refreshed_until: None,
+            idle_databases: Vec::new(),
             is_confirmed: false,
             is_exact: true,
             wakes: HashMap::new(),
@@ -236,8 +249,11 @@ struct Skipping<'a> {
     clock: &'a Clock,
     /// The time that the last step reached. Earlier deadlines are overdue.
     reached: Duration,
-    /// Whether the kernel has timeouts that were computed before the last step, and are too long.
-    has_stale_waits: bool,
+    /// The waits that end after this time may have timeouts from before the last step, which are too long.
+    /// It is `None` until the first step.
+    refreshed_until: Option<Duration>,
+    /// See [`System::idle_databases`].
+    idle_databases: Vec<i32>,
     /// Whether nothing has run during the pause before a [`LONG_STEP`].
     is_confirmed: bool,
     /// Whether the last step has stopped at the first deadline.
@@ -262,12 +278,14 @@ impl Skipping<'_> {
                 self.is_confirmed = false;
                 let busy = turn.0.elapsed();
                 let cpu = clock.members().cpu.saturating_sub(turn.1);
-                // Give up the order. With `reached` at zero, `pause` wakes the remaining waits
+                // Give up the order. `pause` then wakes the remaining waits
                 // together.
                 if cpu > MAX_TURN || busy > MAX_REAL_TURN {
                     self.ring_alarm();
                     self.reached = Duration::ZERO;
-                    self.has_stale_waits |= !self.wakes.is_empty();
+                    if !self.wakes.is_empty() {
+                        self.refreshed_until = Some(Duration::ZERO);
+                    }
                     self.wakes.clear();
                 }
                 if clock.now() >= end && self.overdue().is_none() {
@@ -277,6 +295,7 @@ impl Skipping<'_> {
                 continue;
             }
             turn = (Instant::now(), clock.members().cpu);
+            self.idle_databases = system.idle_databases();
             // The alarm is sent only now that its thread sleeps again. During the handler of the
             // wake signal, it would interrupt no system call.
             if self.ring_alarm() {
@@ -304,8 +323,13 @@ impl Skipping<'_> {
             return std::thread::sleep(busy / 2);
         }
         // Real time passes now, so the other threads need the right timeouts.
-        if std::mem::take(&mut self.has_stale_waits) {
-            self.wake_after(self.reached);
+        let now = self.clock.table.now();
+        if let Some(start) = self
+            .refreshed_until
+            .filter(|until| *until < now + REFRESH_AHEAD / 2)
+        {
+            self.refreshed_until = Some(now + REFRESH_AHEAD);
+            self.refresh(start..now + REFRESH_AHEAD);
         }
         tokio::time::sleep((busy / 4).min(MAX_PAUSE)).await;
         // Only what runs from now on counts. MySQL has a timer that fires during every pause of this length.
@@ -324,6 +348,7 @@ impl Skipping<'_> {
                 table.remove(wait);
             }
             is_member
+                && !self.is_upkeep(wait)
                 && !members.is_stopped(wait.process)
                 && self.wakes.get(wait).is_none_or(|count| *count < MAX_WAKES)
         });
@@ -367,7 +392,7 @@ impl Skipping<'_> {
             process.set_offset(self.clock.skipped());
         }
         self.reached = now + step;
-        self.has_stale_waits = true;
+        self.refreshed_until = Some(self.reached + Duration::from_nanos(1));
         // Leftover entries keep their count. Otherwise each step would try to wake them again.
         self.wakes.retain(|_, count| *count >= MAX_WAKES);
     }
@@ -393,10 +418,15 @@ impl Skipping<'_> {
         true
     }
 
-    fn wake_after(&self, time: Duration) {
+    fn is_upkeep(&self, wait: &Wait) -> bool {
+        wait.length <= MAX_UPKEEP && self.idle_databases.contains(&wait.process)
+    }
+
+    /// Makes the waits with these `deadlines` compute their timeouts again.
+    fn refresh(&self, deadlines: std::ops::Range<Duration>) {
         let clock = self.clock;
         let mut waits = clock.members().waits(&clock.table);
-        waits.retain(|wait| wait.deadline > time || time.is_zero());
+        waits.retain(|wait| deadlines.contains(&wait.deadline) && !self.is_upkeep(wait));
         // A wait that is still left afterward gets its turn when it is overdue.
         for _ in 0..MAX_SUPERVISOR_PAUSES {
             waits.retain(|wait| !self.wake(wait));
@@ -414,8 +444,8 @@ impl Drop for Skipping<'_> {
         // keep timeouts that are too long by the skipped time.
         self.clock.table.add_skippers(-1);
         self.ring_alarm();
-        if self.has_stale_waits || self.overdue().is_some() {
-            self.wake_after(Duration::ZERO);
+        if self.refreshed_until.is_some() || self.overdue().is_some() {
+            self.refresh(Duration::ZERO..Duration::MAX);
         }
     }
 }

@@ -204,6 +204,24 @@ impl Timekeeper {
         })
     }
 
+    /// See [`System::idle_databases`].
+    fn idle_databases(&self) -> Vec<i32> {
+        if !self.state().statements.is_empty() {
+            return Vec::new();
+        }
+        let manifest = self.coordinator.manifest();
+        let databases = self
+            .dependencies
+            .provided
+            .iter()
+            .filter(|(name, _)| manifest.protocol_of(name).is_database());
+        let servers = databases.filter_map(|(_, provided)| provided.dedicated.as_ref());
+        servers
+            .flat_map(|server| server.processes())
+            .map(Pid::as_raw)
+            .collect()
+    }
+
     /// See [`System::processes`].
     fn followers(&self) -> Option<Vec<i32>> {
         let coordinator = &self.coordinator;
@@ -274,6 +292,10 @@ impl System for Exactly<'_> {
     fn next_step(&mut self) -> Option<Step> {
         self.steps += 1;
         Some(Step::after_exact(self.steps))
+    }
+
+    fn idle_databases(&self) -> Vec<i32> {
+        self.keeper.idle_databases()
     }
 
     fn abandoned_holds(&self) -> usize {
@@ -492,6 +514,10 @@ impl System for LongWait<'_> {
         }
         self.result = step.is_none().then_some(Passed::CutShort);
         step
+    }
+
+    fn idle_databases(&self) -> Vec<i32> {
+        self.keeper.idle_databases()
     }
 
     fn abandoned_holds(&self) -> usize {
