@@ -402,7 +402,10 @@ impl RedisConnection {
         self.outstanding = Some(Arc::clone(call));
         if let Some(request) = call.request.get::<RedisRequest>() {
             self.view.locate_queues(request, self.session.database);
-            self.view.on_send(&call.caller, call.id, request);
+            // The snapshots show the other commands of a script's transaction too.
+            if self.script.is_none() {
+                self.view.on_send(&call.caller, call.id, request);
+            }
         }
         let (extent, interrupted) = self.write_upstream(request_bytes).await;
         self.interceptor()
@@ -419,11 +422,16 @@ impl RedisConnection {
     /// `None` if the call is not a script or cannot be wrapped.
     async fn wrap(&mut self, call: &Call, request_bytes: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
-        if request.transaction || self.session.is_watching || !request.commands[0].is_script() {
+        if self.session.is_watching || !request.commands.iter().any(Command::is_script) {
             return None;
         }
         let globs = Some(self.view.globs()).filter(|globs| !globs.is_empty())?;
-        let (bytes, script) = Script::wrap(request_bytes, &globs, self.view.lock_scripts().await);
+        let guard = self.view.lock_scripts().await;
+        let (bytes, script) = if request.transaction {
+            Script::wrap_transaction(&request.commands, &globs, guard)
+        } else {
+            Script::wrap(request_bytes, &globs, guard)
+        };
         self.script = Some(script);
         Some(bytes)
     }
@@ -654,7 +662,8 @@ async fn build_reply(
     };
     let at = (call.id, call.connection);
     if let Some(script) = script {
-        let execution = (&request.commands[0], &value);
+        let first = request.commands.iter().find(|command| command.is_script());
+        let execution = (first.unwrap_or(&request.commands[0]), &value);
         let effects = view.on_script_reply(&call.caller, at, execution, script.snapshots.as_ref());
         return Reply::new(RedisReply {
             effects,
