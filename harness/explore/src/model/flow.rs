@@ -177,6 +177,16 @@ impl CallKind {
 }
 
 impl UsedLibrary {
+    /// Returns whether the table `name`, or one of its columns, is bookkeeping.
+    fn has_table(&self, name: &str) -> bool {
+        self.bookkeeping
+            .iter()
+            .any(|address| match address.strip_suffix('*') {
+                Some(prefix) => name.starts_with(prefix),
+                None => address.split('.').next() == Some(name),
+            })
+    }
+
     /// Returns whether the key or function `name` is in the library's namespace.
     pub(crate) fn owns(&self, name: &str) -> bool {
         let mut prefixes = self
@@ -390,9 +400,25 @@ impl Flow {
                 // A library's transaction also names its queue, whose key the user has chosen.
                 is_script(call) || keys.peek().is_none() || keys.any(is_own)
             }
-            Signature::Statements(sql) => sql.strip_prefix("select ").is_some_and(is_own),
+            Signature::Statements(sql) | Signature::Commit(sql) => {
+                sql.split("; ").all(|statement| {
+                    let words: Vec<&str> = statement.split(' ').collect();
+                    statement.strip_prefix("select ").is_some_and(is_own)
+                        || words.windows(2).any(|pair| {
+                            matches!(pair[0], "from" | "into" | "update")
+                                && library.has_table(pair[1])
+                        })
+                })
+            }
             _ => false,
         }
+    }
+
+    /// Returns whether `call` uses none of the application's state, in a system with a library.
+    pub(crate) fn is_upkeep(&self, call: &NormalizedCall) -> bool {
+        let is_stateless =
+            call.is_preparation() || ["begin", "commit", "rollback"].contains(&&*call.to_string());
+        self.uses_library(call) || is_stateless && !self.libraries.is_empty()
     }
 
     /// Returns the calls of `process` whose effect outlives a crash.

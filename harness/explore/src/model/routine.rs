@@ -146,6 +146,8 @@ struct RoleRoutine {
 struct Periodic {
     interval: Duration,
     blocks: bool,
+    /// Whether a process is not back at its routine until it has made the call again.
+    is_awaited: bool,
 }
 
 impl Routine {
@@ -189,7 +191,11 @@ impl Routine {
             // A burst of equal calls, such as the setup of a connection pool, is not periodic.
             let recurs = !interval.is_zero() && now - seen.latest[1] < 2 * interval + SLACK;
             if recurs || seen.is_open {
-                let periodic = Periodic { interval, blocks };
+                let periodic = Periodic {
+                    interval,
+                    blocks,
+                    is_awaited: true,
+                };
                 routine.periodic.insert(Arc::clone(call), periodic);
             }
         }
@@ -307,8 +313,36 @@ impl Routine {
                 let counted = usize::from(found_nothing && !seen.is_open);
                 (periodic.blocks && seen.is_open) || seen.latest[counted] > since
             });
-            (!is_repeated).then_some(periodic.interval)
+            (periodic.is_awaited && !is_repeated).then_some(periodic.interval)
         })
+    }
+
+    /// Returns the longest interval of a call that does not wait for work, among those below `limit`.
+    pub(crate) fn longest_interval_below(&self, limit: Duration) -> Duration {
+        let polls = self
+            .0
+            .values()
+            .flat_map(|routine| routine.periodic.values())
+            .filter(|poll| !poll.blocks);
+        polls
+            .map(|poll| poll.interval)
+            .filter(|interval| *interval < limit)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Stops awaiting the calls that `is_upkeep` accepts, if they are further apart than `max_interval`.
+    pub(crate) fn forget_slow_polls(
+        &mut self,
+        max_interval: Duration,
+        is_upkeep: impl Fn(&NormalizedCall) -> bool,
+    ) {
+        for routine in self.0.values_mut() {
+            for (call, periodic) in &mut routine.periodic {
+                periodic.is_awaited =
+                    periodic.blocks || periodic.interval <= max_interval || !is_upkeep(call);
+            }
+        }
     }
 
     /// Returns whether an idle process uses `call` to take a lock that a crash does not release.

@@ -22,6 +22,10 @@ use crate::source::{self, Files};
 use crate::system::deployment::Context;
 use crate::system::timings::Timings;
 
+/// A test does not wait for a library's slower timers, such as its search for stalled jobs. A race would do so
+/// in real time, until the held job has lost its lease.
+const MAX_AWAITED_UPKEEP: std::time::Duration = std::time::Duration::from_millis(2500);
+
 /// What a system does without faults.
 pub(crate) struct Behavior {
     pub(crate) context: Context,
@@ -51,6 +55,15 @@ impl Behavior {
             &behavior.baseline.afterward,
             &behavior.flows[0],
         ));
+        let mut routine = (*behavior.context.routine()).clone();
+        let manifest = environment.manifest();
+        routine.forget_slow_polls(MAX_AWAITED_UPKEEP, |call| {
+            // Only with a preset do the queues show whether a job is waiting for such a poll.
+            behavior.flows[0].is_upkeep(call)
+                && (call.is_preparation()
+                    || manifest.dependencies[&call.dependency].preset.is_some())
+        });
+        behavior.context.routine = watch::channel(Arc::new(routine)).1;
         Ok(behavior)
     }
 

@@ -54,7 +54,7 @@ fn may_sweep(calls: &[AnsweredCall], began: Instant, flow: &Flow) -> bool {
 }
 
 fn is_housekeeping(answered: &AnsweredCall, flow: &Flow) -> bool {
-    answered.sent + answered.received == 0 && flow.uses_library(&answered.call.normalized)
+    answered.sent + answered.received == 0 && flow.is_upkeep(&answered.call.normalized)
 }
 
 /// Returns the library's own calls among those that a system has made without any work.

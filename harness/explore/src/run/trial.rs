@@ -1101,7 +1101,13 @@ async fn skip_visibility_timeouts(deployment: &Deployment) -> bool {
             let mode = deployment.manifest().protocol_of(dependency).receive_mode();
             mode != Some(rehearsal_manifest::protocol::ReceiveMode::Pushed)
         });
-        if times_out && deployment.rehearsal().expire_deliveries(&process).await > 0 {
+        // Expiring such a lease would hide a job that a live worker never gives up.
+        let renews = consumes.iter().any(|(dependency, queue)| {
+            deployment.manifest().dependencies[dependency]
+                .config
+                .renews_leases(queue)
+        });
+        if times_out && !renews && deployment.rehearsal().expire_deliveries(&process).await > 0 {
             deployment.disturb();
             has_expired = true;
         }

@@ -31,6 +31,9 @@ const FIRST_FAULT: FaultId = FaultId(1);
 /// How long the first instance waits before a write at startup, so that the other one overtakes it.
 const STARTUP_HOLD: Duration = Duration::from_secs(3);
 
+/// How long a job may wait for a free worker's poll. `JobRunr` has the longest interval, of 15 seconds.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(17);
+
 /// Runs the part of a test that precedes its recovery.
 pub(crate) struct FaultPhase<'a> {
     pub(crate) deployment: &'a Deployment,
@@ -628,11 +631,30 @@ impl FaultPhase<'_> {
             let others = self
                 .deployment
                 .activity(|activity| activity.others(held, since, pause, has_lock_wait));
+            let others = match others {
+                Others::Silent if self.awaits_poll(since).await? => Others::Working,
+                others => others,
+            };
             if is_done(others) || self.deployment.now() >= deadline {
                 return Ok(others);
             }
             sleep(TICK).await;
         }
+    }
+
+    /// Returns whether a job is in its queue, and a poll after `since` may still take it.
+    async fn awaits_poll(&self, since: Instant) -> Result<bool, RehearsalError> {
+        let interval = self
+            .deployment
+            .routine()
+            .longest_interval_below(MAX_POLL_INTERVAL);
+        if self.deployment.now() - since > interval + BLOCKED {
+            return Ok(false);
+        }
+        let pending = self.deployment.pending().await?;
+        Ok(pending
+            .iter()
+            .any(|reason| matches!(reason, Reason::Queue { visible: 1.., .. })))
     }
 
     /// Waits until the caller stops retrying: it exits, settles or receives a message, or falls
@@ -682,7 +704,7 @@ impl FaultPhase<'_> {
                     .activity(|activity| activity.may_hold_lease(held));
         let timeout = match (has_expired, has_lease) {
             // The message is visible, so another instance gets it with its next poll.
-            (true, _) => 2 * limits.observe,
+            (true, _) => MAX_POLL_INTERVAL.max(2 * limits.observe),
             // The lease ends after the system's own timeout.
             (false, true) => limits.idle,
             // No takeover is expected, but another instance may still try and be blocked.

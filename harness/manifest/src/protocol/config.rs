@@ -87,6 +87,11 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
+    /// Returns whether a running consumer of `queue` can keep a delivery for ever.
+    fn renews_leases(&self, _queue: &str) -> bool {
+        false
+    }
+
     /// Returns whether any queue guarantees FIFO delivery.
     fn is_ordered(&self) -> bool {
         false

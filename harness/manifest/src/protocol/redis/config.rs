@@ -35,6 +35,12 @@ impl Config for RedisConfig {
         })
     }
 
+    fn renews_leases(&self, queue: &str) -> bool {
+        self.queues
+            .get(queue)
+            .is_some_and(|config| !config.expire.is_empty())
+    }
+
     fn find_queue(&self, server_name: &str) -> Option<&String> {
         let mut queues = self.queues.iter();
         queues.find_map(|(name, config)| (config.name() == server_name).then_some(name))
