@@ -616,9 +616,9 @@ impl Planner<'_> {
             });
             tests.extend(holds.map(|point| at(point, other)));
         }
-        let shared = points
-            .clone()
-            .filter(|point| self.is_concurrent(&point.process) && may_share_memory(flow, point));
+        let shared = points.clone().filter(|point| {
+            self.manifest().is_concurrent(&point.process) && may_share_memory(flow, point)
+        });
         tests.extend(
             shared
                 .take(if request.thorough {
@@ -669,20 +669,6 @@ impl Planner<'_> {
             }
         }
         tests
-    }
-
-    /// Returns whether one instance of `role` may run several jobs at once.
-    fn is_concurrent(&self, role: &RoleName) -> bool {
-        let manifest = self.manifest();
-        let mut queues = manifest
-            .processes
-            .get(role)
-            .into_iter()
-            .flat_map(|process| &process.consumes);
-        queues.any(|(dependency, _)| {
-            let library = manifest.dependencies[dependency].library();
-            library.is_some_and(|library| library.preset.is_concurrent)
-        })
     }
 
     /// Returns two tests for each top-level field of a queue message, except for those that identify

@@ -297,11 +297,19 @@ impl Activity<'_> {
         self.calls.open.iter().any(|open| open.id == call)
     }
 
-    /// Returns the latest call that another instance of `held`'s role made for the workload.
+    /// Returns the latest call that another instance of `held`'s role made for the workload. A process that
+    /// runs several jobs at once is its own rival once it has received a message.
     fn last_other_call(&self, held: &Incarnation, since: Instant) -> Option<&AnsweredCall> {
+        let is_own_rival = self.manifest.is_concurrent(&held.role)
+            && self
+                .calls
+                .after(since)
+                .any(|answered| answered.call.incarnation == *held && answered.received > 0);
         self.calls.after(since).find(|answered| {
             let caller = &answered.call.incarnation;
-            caller.role == held.role && caller != held && !self.routine.is_idle_reply(answered)
+            caller.role == held.role
+                && (caller != held || is_own_rival)
+                && !self.routine.is_idle_reply(answered)
         })
     }
 
@@ -331,9 +339,11 @@ impl Activity<'_> {
         };
         let other = &last.call.incarnation;
         let mut open = self.calls.open.iter();
-        if let Some(call) =
-            open.find(|call| call.incarnation == *other && !self.routine.is_idle_call(call))
-        {
+        if let Some(call) = open.find(|call| {
+            call.incarnation == *other
+                && (other != held || call.began > since)
+                && !self.routine.is_idle_call(call)
+        }) {
             return self.now - call.began > BLOCKED;
         }
         let quiet = self.now - last.answered;
@@ -341,7 +351,7 @@ impl Activity<'_> {
             quiet > pause
                 && self.routine.has_polled(&other.role, own, last.answered, self.now)
                 // A worker may drop a duplicate without settling it, so this wait is limited.
-                && (!self.calls.holds_message(other) || quiet > self.manifest.limits.observe)
+                && (!self.calls.holds_message(other) || other == held && last.settled > 0 || quiet > self.manifest.limits.observe)
         })
     }
 }

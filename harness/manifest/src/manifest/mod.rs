@@ -116,6 +116,18 @@ pub struct Manifest {
 }
 
 impl Manifest {
+    /// Returns whether one instance of `role` may run several jobs at once.
+    pub fn is_concurrent(&self, role: &RoleName) -> bool {
+        let queues = self
+            .processes
+            .get(role)
+            .into_iter()
+            .flat_map(|process| &process.consumes);
+        let mut libraries =
+            queues.filter_map(|(dependency, _)| self.dependencies[dependency].library());
+        libraries.any(|library| library.preset.is_concurrent)
+    }
+
     /// Reads and validates a manifest file.
     ///
     /// # Errors

@@ -204,12 +204,8 @@ impl Coordinator {
             .is_empty();
         let dependency = self.manifest().dependencies.get(&call.dependency);
         if is_poll {
-            let library = dependency.and_then(|dependency| dependency.library());
             return gate
-                .wait_to_poll(
-                    process,
-                    library.is_some_and(|library| library.preset.is_concurrent),
-                )
+                .wait_to_poll(process, self.manifest().is_concurrent(&process.role))
                 .await;
         }
         let target = match dependency.map(|dependency| dependency.protocol) {
