@@ -44,6 +44,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(12);
 /// length could then end a whole test, so the system must stay quiet for [`CONFIRMATION`] first.
 const LONG_STEP: Duration = Duration::from_mins(1);
 const CONFIRMATION: Duration = Duration::from_millis(25);
+/// A timer of a few milliseconds fires in every such pause. It is then enough that the system is quiet again
+/// after this many of them.
+const MAX_CONFIRMATIONS: u8 = 3;
 /// A polling loop is found asleep at least once in this time, even on a busy machine.
 const COMPUTING: Duration = Duration::from_secs(1);
 
@@ -206,6 +209,7 @@ impl Clock {
             refreshed_until: None,
             idle_databases: Vec::new(),
             is_confirmed: false,
+            confirmations: 0,
             is_exact: true,
             wakes: HashMap::new(),
         };
@@ -256,6 +260,8 @@ struct Skipping<'a> {
     idle_databases: Vec<i32>,
     /// Whether nothing has run during the pause before a [`LONG_STEP`].
     is_confirmed: bool,
+    /// The number of those pauses since the last step.
+    confirmations: u8,
     /// Whether the last step has stopped at the first deadline.
     is_exact: bool,
     /// How often each overdue wait has been woken.
@@ -383,10 +389,13 @@ impl Skipping<'_> {
         };
         let step = step.min(max_step);
         // Return without a step, so that `run` checks the threads again after the pause.
-        if step >= LONG_STEP && !std::mem::replace(&mut self.is_confirmed, true) {
+        if step >= LONG_STEP && !self.is_confirmed && self.confirmations < MAX_CONFIRMATIONS {
+            self.is_confirmed = true;
+            self.confirmations += 1;
             return tokio::time::sleep(CONFIRMATION).await;
         }
         self.is_confirmed = false;
+        self.confirmations = 0;
         self.clock.table.advance(step);
         for process in self.clock.members().go_processes() {
             process.set_offset(self.clock.skipped());

@@ -20,7 +20,7 @@ impl System for Program {
 
     fn next_step(&mut self) -> Option<Step> {
         let is_running = matches!(self.0.try_wait(), Ok(None));
-        is_running.then_some(Step::AtLeast(Duration::from_secs(30)))
+        is_running.then_some(Step::AtLeast(Duration::from_mins(1)))
     }
 }
 
