@@ -33,11 +33,17 @@ pub fn normalize(name: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) ->
 /// Replaces each part of a Redis key that looks like an ID or names `host` with `{}`.
 fn without_ids(key: &str, host: &str) -> String {
     let parts = key.split(':').map(|part| {
-        let is_variable = path::is_id(part) || is_data(part) || names_host(part, host);
+        // Braces make a hash tag, in which asynq has the name of its queue.
+        let name = braced(part).unwrap_or(part);
+        let is_variable = path::is_id(name) || is_data(name) || names_host(name, host);
         if is_variable { ID } else { part }
     });
     let key: Vec<&str> = parts.collect();
     key.join(":").replace(char::is_whitespace, "_")
+}
+
+fn braced(part: &str) -> Option<&str> {
+    part.strip_prefix('{')?.strip_suffix('}')
 }
 
 /// Returns whether `part` is an address, binary data, or a random token that has no digits.
@@ -96,7 +102,7 @@ fn keys_match(one: &str, other: &str) -> bool {
         && one
             .iter()
             .zip(&other)
-            .all(|(one, other)| one == other || *one == ID || *other == ID)
+            .all(|(one, other)| one == other || braced(one).is_some() || braced(other).is_some())
 }
 
 #[cfg(test)]
@@ -136,5 +142,13 @@ mod tests {
     #[test]
     fn a_script_is_one_call_however_it_is_sent() {
         assert_eq!(normalize("EVALSHA", ["jobs"]), normalize("EVAL", ["jobs"]));
+    }
+
+    #[test]
+    fn a_hash_tag_stays_unless_it_is_an_id() {
+        assert_eq!(
+            normalize("GET", ["asynq:{mail}:{17}"]),
+            "GET asynq:{mail}:{}"
+        );
     }
 }
