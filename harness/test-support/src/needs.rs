@@ -25,6 +25,8 @@ pub enum Requirement {
     /// An editor with a client for language servers.
     Neovim,
     Go,
+    /// A JDK.
+    Java,
     /// Node.js and `npm`.
     Node,
     /// Ruby and its Redis client.
@@ -47,6 +49,7 @@ impl Requirement {
             Self::Chromium => "chromium",
             Self::Neovim => "neovim",
             Self::Go => "go",
+            Self::Java => "java",
             Self::Node => "node",
             Self::Ruby => "ruby",
             Self::Namespaces => "namespaces",
@@ -106,6 +109,11 @@ pub fn chromium() -> Option<&'static str> {
 /// Returns whether Go is installed. If not, reports the test as skipped.
 pub fn go() -> bool {
     Requirement::Go.is_met_by(Command::new("go").arg("version"))
+}
+
+/// Returns whether a JDK is installed. If not, reports the test as skipped.
+pub fn java() -> bool {
+    Requirement::Java.is_met_by(Command::new("javac").arg("-version"))
 }
 
 /// Returns whether this user can mount file systems. If not, reports the test as skipped.

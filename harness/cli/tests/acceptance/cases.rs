@@ -34,7 +34,8 @@ fn assert_holds(test: &str) {
         && (!case.join("main.go").exists() || needs::go())
         && (!case.join("worker.rb").exists() || needs::ruby())
         && (!case.join("noexec").exists() || needs::mounts())
-        && (!case.join("package.json").exists() || needs::node())
+        && (!test.starts_with("java_") || needs::java())
+        && (!case.join("package.json").exists() && !case.join("app.js").exists() || needs::node())
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
         && (!test.ends_with("containers") || needs::docker());
     if test.starts_with("mysql_") {
@@ -254,6 +255,15 @@ cases! {
     sweeper_repairs_late,
     heartbeat_outlives_crash,
     forked_ruby_worker,
+    bullmq_job_scheduler,
+    bullmq_shared_variable,
+    bullmq_stalled_job_runs_twice,
+    bullmq_race_expires_lock,
+    bullmq_resent_enqueue,
+    init_stubs_own_port,
+    init_with_many_polls,
+    java_tool_options,
+    sqs_url_with_account,
     call_without_timeout,
     child_killed,
     lock_left_behind,

@@ -638,4 +638,43 @@ mod tests {
             assert_eq!(found.as_deref(), request, "{test}");
         }
     }
+
+    #[test]
+    fn a_call_gets_the_name_of_a_job_unless_that_is_in_doubt() {
+        let mut calls = crate::for_tests::flow("send, receive, ack, receive, ack").calls;
+        calls[1].job = Some("mail".to_owned());
+        calls[3].job = Some("ship".to_owned());
+        let named = name_jobs(calls);
+        assert_eq!(named[2].purpose().unwrap(), "finishes the job `mail`");
+        assert_eq!([named[0].purpose(), named[4].purpose()], [None, None]);
+    }
+
+    #[test]
+    fn upkeep_uses_only_the_tables_of_a_library() {
+        let mut flow = Flow::default();
+        flow.libraries.push(UsedLibrary {
+            name: "River".to_owned(),
+            dependency: "database".into(),
+            windows: Vec::new(),
+            bookkeeping: vec!["river_job".to_owned()],
+        });
+        let is_upkeep = |sql| flow.is_upkeep(&crate::for_tests::normalized(sql));
+        assert!(
+            [
+                "update river_job set a = ?",
+                "begin",
+                "set application_name = ?"
+            ]
+            .into_iter()
+            .all(is_upkeep)
+        );
+        assert!(
+            ![
+                "update river_levels set a = ?",
+                "insert into orders; insert into river_job"
+            ]
+            .into_iter()
+            .any(is_upkeep)
+        );
+    }
 }

@@ -553,4 +553,20 @@ mod tests {
         routine.confirm(&role, &process(&polls([7; 4])), false);
         assert_eq!(routine.idle_values(&role, &call, None), None);
     }
+
+    #[test]
+    fn only_slow_upkeep_is_no_longer_awaited() {
+        for (max_interval, is_upkeep, is_awaited) in [
+            (LIMIT, true, true),
+            (Duration::ZERO, false, true),
+            (Duration::ZERO, true, false),
+        ] {
+            let mut routine = routine();
+            routine.forget_slow_polls(max_interval, |_| is_upkeep);
+            assert_ne!(
+                routine.has_polled(&"worker".into(), &process(&[]), at(2000), at(2001)),
+                is_awaited
+            );
+        }
+    }
 }

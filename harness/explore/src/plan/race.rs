@@ -591,4 +591,15 @@ mod tests {
         assert!(proves(Shape::EnqueueBeforeCommit, "receive, select from a"));
         assert!(!proves(Shape::EnqueueBeforeCommit, "select from a"));
     }
+
+    #[test]
+    fn only_the_work_of_a_job_shares_memory() {
+        let calls = "select from a, receive, POST /b, select from c, ack";
+        let own = flow(calls);
+        let holds: Vec<_> = calls
+            .split(", ")
+            .filter(|call| may_share_memory(&own, &point(call)))
+            .collect();
+        assert_eq!(holds, ["POST /b", "select from c"]);
+    }
 }

@@ -49,14 +49,37 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
 /// Returns the library that a process starts, if it can use these `queues` of a broker. The calls to
 /// SQS and `RabbitMQ` are the same for all libraries.
 fn from_commands(manifest: &Manifest, protocol: &str, queues: BTreeSet<String>) -> Option<Library> {
-    let mut library = manifest.processes.values().find_map(|process| {
-        let words = process.command.words.iter();
-        let words: Vec<String> = words.map(ToString::to_string).collect();
-        library::detect(&words)?.0.library_for(protocol)
-    })?;
+    let mut library = manifest
+        .processes
+        .values()
+        .find_map(|process| {
+            let words = process.command.words.iter();
+            let words: Vec<String> = words.map(ToString::to_string).collect();
+            library::detect(&words)?.0.library_for(protocol)
+        })
+        .or_else(|| from_packages(&manifest.root, protocol))?;
     library.queues = Vec::from_iter(queues);
     // A library that keeps several queues for each name would get each of them several times.
     (!library.queues.is_empty() && library.has_plain_queues()).then_some(library)
+}
+
+/// Returns the library that the project in `root` depends on.
+fn from_packages(root: &std::path::Path, protocol: &str) -> Option<Library> {
+    let lists = [
+        "package.json",
+        "pom.xml",
+        "build.gradle",
+        "build.gradle.kts",
+        "requirements.txt",
+        "pyproject.toml",
+    ];
+    let text = lists
+        .map(|list| std::fs::read_to_string(root.join(list)).unwrap_or_default())
+        .concat();
+    let mut used = presets::built_in()
+        .iter()
+        .filter(|preset| preset.packages.iter().any(|name| text.contains(name)));
+    used.find_map(|preset| preset.library_for(protocol))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 library: aio-pika
+packages: [aio-pika]
 default_queue: jobs
 amqp:
   queues:

@@ -1,28 +1,29 @@
 library: BullMQ
 default_queue: default
+is_concurrent: true
 redis:
   queues:
-    "{queue}": { list: "bull:{queue}:wait", processing: "bull:{queue}:active", dead_letter: "{queue}-failed" }
-    "{queue}-delayed": { sorted_set: "bull:{queue}:delayed" }
+    "{queue}":
+      list: "bull:{queue}:wait"
+      processing: "bull:{queue}:active"
+      expire:
+        - LREM bull:{queue}:active 1 {job}
+        - DEL bull:{queue}:{job}:lock
+        - RPUSH bull:{queue}:wait {job}
+        # Idle workers block on the marker, not on the list.
+        - ZADD bull:{queue}:marker 0 0
+      dead_letter: "{queue}-failed"
+    # This set also holds retries with a backoff, and the next run of each repeating job.
+    "{queue}-delayed": { sorted_set: "bull:{queue}:delayed", recurring: "repeat:" }
+    "{queue}-prioritized": { sorted_set: "bull:{queue}:prioritized" }
+    # A parent in a flow waits here until its children have finished.
+    "{queue}-parents": { sorted_set: "bull:{queue}:waiting-children" }
     "{queue}-failed": { sorted_set: "bull:{queue}:failed" }
-  bookkeeping:
-    - bull:{queue}:events
-    - bull:{queue}:id
-    - bull:{queue}:marker
-    - bull:{queue}:meta
-    - bull:{queue}:metrics*
-    - bull:{queue}:pc
-    - bull:{queue}:stalled*
-    # A repeated enqueue shifts the IDs of all later jobs, so an ID says nothing about the arguments.
-    - bull:{queue}:*.data
-    # These fields of a job count its attempts and record its last error.
-    - bull:{queue}:*.atm
-    - bull:{queue}:*.ats
-    - bull:{queue}:*.attemptsMade
-    - bull:{queue}:*.delay
-    - bull:{queue}:*.failedReason
-    - bull:{queue}:*.stacktrace
-    - bull:{queue}:*.stalledCounter
-    - bull:{queue}:*.stc
-  signs: [" bull:"]
+  # Finished jobs are kept by default, so a repeated enqueue leaves another record.
+  bookkeeping: ["bull:{queue}:*"]
+  # Bull has the same prefix, but its scripts get no key `meta`.
+  signs: [":meta bull:"]
+  # The script that takes a job returns the fields of its hash.
+  job_name: '(?m)^name\n(.+)$'
+  # A lock lasts 30 seconds, and workers look for unlocked jobs every 30 seconds.
   recovery: 60s

@@ -35,21 +35,29 @@ static BUILT_IN: LazyLock<Vec<Preset>> = LazyLock::new(|| {
     let files = files![
         "aio-pika",
         "arq",
+        "asynq",
+        "bull",
         "bullmq",
         "celery",
+        "db-scheduler",
         "delayed-job",
         "django-q2",
         "dramatiq",
         "graphile-worker",
         "huey",
+        "jobrunr",
         "laravel",
+        "pg-boss",
         "pgmq",
         "pgqueuer",
         "procrastinate",
         "pyqs",
+        "river",
         "rq",
         "saq",
         "sidekiq",
+        "spring-amqp",
+        "sqs-consumer",
         "sqs-workers",
         "symfony-messenger",
         "taskiq"
@@ -70,6 +78,10 @@ pub struct Preset {
     /// The words that show that a command line starts one of the library's workers.
     #[serde(default)]
     pub commands: Vec<String>,
+    /// The names under which a project's list of dependencies has the library. They identify one whose calls
+    /// have no signs.
+    #[serde(default)]
+    pub packages: Vec<String>,
     /// The options with which a worker's command line names its queues. `...` after an option means
     /// that it takes several values, and `...` alone stands for positional arguments.
     #[serde(default)]

@@ -1,4 +1,5 @@
 library: sqs-workers
+packages: [sqs-workers]
 default_queue: jobs
 sqs:
   queues:

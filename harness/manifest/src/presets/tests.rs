@@ -121,7 +121,17 @@ fn recognizes_a_library_and_its_queues() {
         recognized(&["ZRANGEBYSCORE arq:queue"]).unwrap(),
         "arq queue"
     );
-    let bullmq = ["EVALSHA bull:orders:wait bull:orders:active"];
+    let bullmq = ["EVAL bull:orders:wait bull:orders:meta bull:orders:active"];
     assert_eq!(recognized(&bullmq).unwrap(), "bullmq orders");
     assert_eq!(recognized(&["BRPOP jobs"]), None);
+}
+
+#[test]
+fn the_name_of_a_job_can_be_in_the_reply() {
+    let library = load("bullmq", Path::new("."))
+        .unwrap()
+        .library_for("redis")
+        .unwrap();
+    let name = library.job_name("17", || "name\nsend-invoice\ndata\n{}\n".to_owned());
+    assert_eq!(name.as_deref(), Some("send-invoice"));
 }

@@ -148,7 +148,8 @@ impl Correlate for RedisRequest {
 /// Returns `true` if the command's name is `name`. If the pattern `key` is given, at least one of
 /// the command's keys must also match that pattern.
 pub(crate) fn command_matches(command: &Command, name: &str, key: Option<&KeyPattern>) -> bool {
-    command.name == name
+    // `EVAL` stands for a script however it is sent.
+    (command.name == name || name == "EVAL" && command.name == "EVALSHA")
         && key.is_none_or(|pattern| {
             let mut keys = command.keys().into_iter();
             keys.any(|key| pattern.matches(&String::from_utf8_lossy(key)).is_some())

@@ -377,6 +377,18 @@ impl RedisService {
                 let (waiting, pending) = self.group_counts(key, group.as_bytes()).await?;
                 Ok((waiting, pending, 0))
             }
+            KeyKind::Sorted { .. } if let Some(start) = &queue.recurring => {
+                let members = self.read_texts(&[b"ZRANGE", key, b"0", b"-1"]).await?;
+                let recurring = members
+                    .iter()
+                    .map(|member| i64::from(member.starts_with(start.as_bytes())))
+                    .sum();
+                Ok((
+                    i64::try_from(members.len()).unwrap_or(i64::MAX) - recurring,
+                    in_flight,
+                    recurring,
+                ))
+            }
             KeyKind::Sorted { .. } => Ok((self.count(&[b"ZCARD", key]).await?, in_flight, 0)),
         }
     }

@@ -49,6 +49,9 @@ keys! {
         default: Described("none; a member is received when it is popped"),
         example: "arq:in-progress:{job}",
     }
+    /// With `sorted_set`: the text with which the next run of a recurring job starts. Such a member is not
+    /// unfinished work.
+    RECURRING("recurring") { shape: Text, default: Described("none"), example: "repeat" }
     /// With `processing`: the commands that take an element from a worker that is still running, and return
     /// it to the queue, as the library does after a lease has expired. They run as one script. Spaces
     /// separate their words, and `{job}` stands for the element.
@@ -79,7 +82,11 @@ fn read_queue<'n>(
         table.reject(cx, &[RedisQueueKeys::GROUP], "a `stream`");
     }
     if kind != RedisQueueKeys::SORTED_SET {
-        table.reject(cx, &[RedisQueueKeys::CLAIM], "a `sorted_set`");
+        table.reject(
+            cx,
+            &[RedisQueueKeys::CLAIM, RedisQueueKeys::RECURRING],
+            "a `sorted_set`",
+        );
     }
     let kind = match kind {
         RedisQueueKeys::LIST => KeyKind::List { key },
@@ -106,6 +113,9 @@ fn read_queue<'n>(
     Some(RedisQueue {
         kind,
         processing,
+        recurring: table
+            .text(cx, RedisQueueKeys::RECURRING)?
+            .map(|(start, _)| start.to_owned()),
         expire: table.or_default(cx, RedisQueueKeys::EXPIRE, super::sql::read_words)?,
         dead_letter,
         unconsumed: !table.flag(cx, RedisQueueKeys::CONSUMED)?,

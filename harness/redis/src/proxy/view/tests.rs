@@ -20,6 +20,7 @@ pub(super) fn worker(start: u32) -> Caller {
 pub(super) fn queue(kind: KeyKind, processing: &[&str]) -> RedisQueue {
     RedisQueue {
         expire: Vec::new(),
+        recurring: None,
         kind,
         processing: processing
             .iter()
@@ -371,4 +372,24 @@ fn modified_requeue_preserves_element_identity() {
     );
     let popped = fixture.run(&second, "BRPOP jobs 0", pair("jobs", "{tag1,again}"));
     assert_eq!(popped, ["jobs delivered jobs-1~2"]);
+}
+
+#[test]
+fn a_requeued_element_is_delivered_again() {
+    let queue = RedisQueue {
+        expire: vec!["LMOVE busy jobs LEFT LEFT".to_owned()],
+        ..list("jobs", &["busy"])
+    };
+    let mut fixture = Fixture::new(&[("jobs", queue)]);
+    let take = |fixture: &mut Fixture| {
+        fixture.run(
+            &Caller::Client,
+            "RPOPLPUSH jobs busy",
+            RespValue::Text("7".into()),
+        )
+    };
+    take(&mut fixture);
+    assert_eq!(fixture.view.requeue("jobs-1~1").unwrap().1, "7");
+    assert_eq!(fixture.view.requeue("jobs-1~1"), None);
+    assert_eq!(take(&mut fixture), ["jobs delivered jobs-1~2"]);
 }

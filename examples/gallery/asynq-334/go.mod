@@ -1,0 +1,5 @@
+module pack
+
+go 1.26.0
+
+require github.com/go-redis/redis/v8 v8.11.5

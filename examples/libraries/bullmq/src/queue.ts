@@ -1,0 +1,8 @@
+export interface Order {
+  reference: string;
+}
+
+export const connection = { host: "localhost", port: 6379 };
+
+// BullMQ does not retry a failed job by default.
+export const retries = { attempts: 5, backoff: { type: "exponential", delay: 1000 } };

@@ -1,0 +1,34 @@
+package shop;
+
+import java.util.List;
+import org.jobrunr.configuration.JobRunr;
+import org.jobrunr.jobs.annotations.Job;
+import org.jobrunr.scheduling.BackgroundJob;
+import org.jobrunr.storage.StorageProviderUtils.DatabaseOptions;
+import org.jobrunr.storage.sql.postgres.PostgresStorageProvider;
+
+/** A shop that ships its orders with JobRunr. */
+public final class Shop {
+    public static void main(String[] arguments) throws Exception {
+        if (List.of(arguments).contains("migrate")) {
+            Database.migrate();
+            new PostgresStorageProvider(Database.POOL, DatabaseOptions.CREATE).close();
+            return;
+        }
+        JobRunr.configure()
+                .useStorageProvider(new PostgresStorageProvider(Database.POOL, DatabaseOptions.SKIP_CREATE))
+                .useBackgroundJobServer()
+                .initialize();
+        Api.serve(Shop::enqueue);
+    }
+
+    static void enqueue(String reference) {
+        BackgroundJob.enqueue(() -> shipOrder(reference));
+    }
+
+    // With the default of ten retries, a declined payment would be retried for a day.
+    @Job(name = "ship-order", retries = 3)
+    public static void shipOrder(String reference) throws Exception {
+        Shipping.ship(reference);
+    }
+}

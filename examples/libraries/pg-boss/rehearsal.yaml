@@ -1,0 +1,21 @@
+version: 1
+name: pg-boss
+
+prepare:
+  - command: node src/migrate.js
+    inputs: []
+
+dependencies:
+  database: { protocol: postgres, provide: embedded, address: "localhost:5432", uses: pg-boss }
+  payments: { protocol: http, provide: stub, address: payments.example.com, routes: [{ on: POST /charges, idempotency: { header: idempotency-key } }] }
+
+processes:
+  api:
+    command: node src/api.js
+    listens: 3000
+  worker:
+    command: node src/worker.js
+    consumes: database
+
+messages:
+  submit: { process: api, request: POST /orders, body: { reference: "${message.key}" } }
