@@ -526,7 +526,7 @@ impl IdleWaiter {
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;
                 let waiting = self.dependencies.observed_waiting(name, queue);
-                counts.visible = counts.visible.max(waiting);
+                counts.visible = counts.visible.max(waiting - counts.delayed);
                 if counts.total() > 0 {
                     reasons.push(Reason::Queue {
                         dependency: name.clone(),
