@@ -836,13 +836,22 @@ impl Processes {
                     }
                     _ => format!("a call that matches {}", pattern.describe()),
                 };
-                Condition::new(expected, |_| async move {
+                let called = Condition::new(expected, |_| async move {
                     let processes = coordinator.processes();
                     tokio::select! {
                         () = processes.wait_for_ready_call(&incarnation) => {}
                         () = processes.wait_as_subscriber(&incarnation) => {}
                     }
-                })
+                });
+                // A process that both consumes and serves can begin either first.
+                match running
+                    .current
+                    .direct_address
+                    .filter(|_| process.ready.is_first_receive(dependency))
+                {
+                    Some(address) => called.and(readiness::listening(address)),
+                    None => called,
+                }
             }
             (Ready::Started, _) | (Ready::Http(_) | Ready::Listening, None) => Condition::started(),
         }

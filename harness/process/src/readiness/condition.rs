@@ -48,6 +48,19 @@ impl Condition {
         }
     }
 
+    /// Returns a condition that is met once both have been met.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            expected: format!("{}, and {}", self.expected, other.expected),
+            observed: other.observed,
+            met: Box::pin(async {
+                self.met.await;
+                other.met.await;
+            }),
+        }
+    }
+
     /// Returns a condition that is met immediately.
     pub fn started() -> Self {
         Self::new("it to start", |_| ready(()))

@@ -255,6 +255,13 @@ impl Activity {
         let Some(text) = call.request.inner().query_text() else {
             return;
         };
+        // A pool repeats this for each of its connections, long before the first poll.
+        if text
+            .get(..4)
+            .is_some_and(|verb| verb.eq_ignore_ascii_case("set "))
+        {
+            return;
+        }
         let text_digest = digest(&text);
         let claims = (call.dependency.clone(), text_digest);
         let claims = self.claim_statements.texts.contains(&claims);
