@@ -14,11 +14,16 @@ use serde::{Deserialize, Serialize};
 
 /// Directories that change although the files next to them do not.
 const IGNORED: [&str; 2] = [".git", "__pycache__"];
+/// The starts of the names under which the JVM, `tsx` and Go keep what they derive from other files.
+const TOOL_CACHES: [&str; 3] = ["hsperfdata_", "tsx-cache", "go-build"];
 /// These show the kernel's state, which is never the same twice.
 const VIRTUAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 
 pub(super) fn is_ignored(name: &OsStr) -> bool {
     IGNORED.iter().any(|ignored| name == *ignored)
+        || TOOL_CACHES
+            .iter()
+            .any(|start| name.as_encoded_bytes().starts_with(start.as_bytes()))
 }
 
 #[derive(Serialize, Deserialize)]
