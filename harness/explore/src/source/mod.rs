@@ -118,9 +118,16 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
             .cloned()
     };
     // A task that already ran before the submission is a library's loop, whoever has started it.
+    // So is one that both takes and finishes a job.
+    let is_loop = |call: &Attributed<'_>| {
+        let finishes = |other: &&Attributed<'_>| {
+            other.traced.settles && !other.traced.receives && origin(other) == origin(call)
+        };
+        !call.traced.is_work || call.traced.receives && all.iter().any(finishes)
+    };
     let lasting: HashSet<Frame> = all
         .iter()
-        .filter(|call| !call.traced.is_work && call.own.is_empty())
+        .filter(|call| call.own.is_empty() && is_loop(call))
         .filter_map(|call| origin(call))
         .collect();
     let mut callbacks = HashSet::new();
