@@ -632,7 +632,10 @@ impl FaultPhase<'_> {
                 .deployment
                 .activity(|activity| activity.others(held, since, pause, has_lock_wait));
             let others = match others {
-                Others::Silent if self.awaits_poll(since).await? => Others::Working,
+                Others::Silent if self.awaits_poll(since).await? => {
+                    self.skip_toward_poll(hit).await;
+                    Others::Working
+                }
                 others => others,
             };
             if is_done(others) || self.deployment.now() >= deadline {
@@ -642,13 +645,19 @@ impl FaultPhase<'_> {
         }
     }
 
+    /// Skips a little time although `hit` is held. It is less than a job's pause, so that no job can seem finished.
+    async fn skip_toward_poll(&self, hit: &Hit) {
+        self.deployment.rehearsal().timekeeper().abandon(hit.call);
+        self.deployment.pass(self.pace.job_pause() / 2).await;
+    }
+
     /// Returns whether a job is in its queue, and a poll after `since` may still take it.
     async fn awaits_poll(&self, since: Instant) -> Result<bool, RehearsalError> {
         let interval = self
             .deployment
             .routine()
             .longest_interval_below(MAX_POLL_INTERVAL);
-        if self.deployment.now() - since > interval + BLOCKED {
+        if interval.is_zero() || self.deployment.now() - since > interval + BLOCKED {
             return Ok(false);
         }
         let pending = self.deployment.pending().await?;
@@ -704,7 +713,7 @@ impl FaultPhase<'_> {
                     .activity(|activity| activity.may_hold_lease(held));
         let timeout = match (has_expired, has_lease) {
             // The message is visible, so another instance gets it with its next poll.
-            (true, _) => MAX_POLL_INTERVAL.max(2 * limits.observe),
+            (true, _) => 2 * limits.observe,
             // The lease ends after the system's own timeout.
             (false, true) => limits.idle,
             // No takeover is expected, but another instance may still try and be blocked.
@@ -713,6 +722,9 @@ impl FaultPhase<'_> {
         let has_taken_over = || self.has_taken_over(held, since);
         if !wait_until(self.pace.job_pause(), has_taken_over).await {
             self.slot.release();
+        }
+        while has_expired && !has_taken_over() && self.awaits_poll(since).await? {
+            self.skip_toward_poll(hit).await;
         }
         let has_taken_over = wait_until(timeout, has_taken_over).await;
         if has_taken_over {
