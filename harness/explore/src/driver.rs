@@ -43,7 +43,7 @@ pub enum Progress<'a> {
         /// The estimated duration of the tests.
         estimate: Duration,
     },
-    /// A test has a wrong state, and now waits to see whether the system repairs it.
+    /// A test has a wrong state, but is not over yet.
     Suspected(&'a Suspicion),
     /// The system has left these paths in the project's directory, which all tests share.
     LeftFiles(&'a BTreeSet<String>),

@@ -251,6 +251,14 @@ impl Tester {
         // If a leap may have caused the result, another leap cannot confirm it.
         let could_leap = outcome.awaited_sweeper && shortcut != Shortcut::Decisive;
         let rerun = || {
+            // The confirmation takes longer than the test did.
+            if outcome.mark.is_failure() && !outcome.differences.is_empty() {
+                // The receiver is gone only if the run is over.
+                let _ = self.suspicions.send(Suspicion {
+                    test: test.clone(),
+                    differences: outcome.differences.clone(),
+                });
+            }
             self.rerun(test, could_leap && self.has_no_sweeper(slot), slot)
                 .unwrap_or_else(|error| Outcome::error(test, &error))
         };
@@ -258,7 +266,7 @@ impl Tester {
             Stride::Careful => outcome,
             Stride::Fast => self
                 .confirmations
-                .confirm(outcome, shortcut, rerun, || slot.release()),
+                .confirm(outcome.clone(), shortcut, rerun, || slot.release()),
         };
         outcome.duration = now() - started;
         Ok(outcome)

@@ -53,7 +53,7 @@ pub struct Inspection {
     pub differences: Vec<Difference>,
 }
 
-/// A wrong state that the system may still repair.
+/// A wrong state that the system may still repair, or that has yet to be confirmed.
 #[derive(Debug)]
 pub struct Suspicion {
     pub test: TestCase,
