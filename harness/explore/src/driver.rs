@@ -178,6 +178,7 @@ fn make_plan(behavior: &Behavior, tester: &Tester) -> Result<TestPlan, ExploreEr
         baseline,
         flows,
         equivalent_kinds,
+        ..
     } = behavior;
     let manifest = context.manifest();
     let request = &context.request;

@@ -1,8 +1,9 @@
 //! Runs the controls, and derives from them what the later stages need.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
 use rehearsal_run::{Interrupt, Scheduler, Slot};
@@ -18,7 +19,7 @@ use crate::observe::control::run_controls;
 use crate::observe::serial::run_with_stacks;
 use crate::observe::sweepers::housekeeping;
 use crate::plan::{TestPlan, kinds, merge_kinds};
-use crate::source::{self, Files};
+use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
 use crate::system::timings::Timings;
 
@@ -34,6 +35,8 @@ pub(crate) struct Behavior {
     pub(crate) flows: Vec<Flow>,
     /// The kinds that are not tested, because they cause the same calls as another.
     pub(crate) equivalent_kinds: Vec<String>,
+    /// See [`Self::calls_with_stacks`].
+    stacks: BTreeMap<Option<String>, OnceLock<Option<Vec<TracedCall>>>>,
 }
 
 impl Behavior {
@@ -48,6 +51,10 @@ impl Behavior {
             baseline,
             flows: Vec::new(),
             equivalent_kinds: Vec::new(),
+            stacks: kinds(environment.manifest())
+                .into_iter()
+                .map(|kind| (kind, OnceLock::new()))
+                .collect(),
         };
         behavior.flows = behavior.find_flows();
         behavior.equivalent_kinds = merge_kinds(environment.manifest(), &mut behavior.flows);
@@ -110,39 +117,59 @@ impl Behavior {
         flows.collect()
     }
 
+    /// Returns the calls for one message of `kind`, each with its stacks. The first use costs a
+    /// rehearsal. Returns `None` if that fails, or the manifest turns source lines off.
+    pub(crate) fn calls_with_stacks(
+        &self,
+        kind: Option<&String>,
+        slot: &Slot,
+    ) -> Option<&[TracedCall]> {
+        if self
+            .context
+            .manifest()
+            .source
+            .as_ref()
+            .is_some_and(Vec::is_empty)
+        {
+            return None;
+        }
+        let mut workloads = self.baseline.workloads.values();
+        let workload = workloads.find(|workload| workload.load.kind.as_ref() == kind)?;
+        let rehearse = || {
+            // A forked process has started without the hooks.
+            let context = self.context.careful();
+            slot.block_on(run_with_stacks(&context, &workload.serial(&[1], 0)))
+                .ok()?
+        };
+        self.stacks[&workload.load.kind]
+            .get_or_init(rehearse)
+            .as_deref()
+    }
+
     /// Finds the source lines of the flows of `kinds`. A failure only loses those lines.
     pub(crate) fn find_sources(
-        &self,
+        self: &Arc<Self>,
         plan: &mut TestPlan,
         kinds: &[Option<String>],
         interrupt: &Interrupt,
     ) {
-        let manifest = self.context.manifest();
-        if manifest.source.as_ref().is_some_and(Vec::is_empty) {
-            return;
-        }
-        let files = Files::new(manifest);
-        let flows = self
-            .flows
+        let jobs = kinds
             .iter()
-            .enumerate()
-            .filter(|(_, flow)| kinds.contains(&flow.kind));
-        let jobs = flows.filter_map(|(index, flow)| {
-            let workload = self
-                .baseline
-                .workloads
-                .values()
-                .find(|workload| workload.load.kind == flow.kind)?;
-            let run = workload.serial(&[1], 0);
-            let context = self.context.careful();
-            Some((index, move |slot: &Slot| {
-                slot.block_on(run_with_stacks(&context, &run))
-            }))
-        });
+            .cloned()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(|kind| {
+                let behavior = Arc::clone(self);
+                move |slot: &Slot| _ = behavior.calls_with_stacks(kind.as_ref(), slot)
+            });
         let scheduler = Scheduler::new(self.context.request.jobs, 0);
-        for (index, result) in scheduler.run(jobs, || interrupt.is_raised()) {
-            if let Ok(Ok(Some(calls))) = result {
-                source::attach(&mut plan.flows[index], &calls, &files);
+        scheduler
+            .run(jobs.enumerate(), || interrupt.is_raised())
+            .for_each(drop);
+        let files = LazyCell::new(|| Files::new(self.context.manifest()));
+        for flow in &mut plan.flows {
+            if let Some(Some(calls)) = self.stacks[&flow.kind].get() {
+                source::attach(flow, calls, &files);
             }
         }
     }

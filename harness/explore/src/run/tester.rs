@@ -1,10 +1,10 @@
 //! Runs tests in parallel. Repeats one whose fault did not take effect, or whose result needs to be
 //! confirmed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use rehearsal_engine::rehearsal::{RehearsalError, Stride};
@@ -20,7 +20,7 @@ use crate::model::point::{Load, Phase, Site, TestCase};
 use crate::model::trace::Trace;
 use crate::observe::baseline::Workload;
 use crate::observe::behavior::{Behavior, run_jobs};
-use crate::observe::sweepers::{self};
+use crate::observe::sweepers;
 use crate::plan::race::is_queued_hold;
 use crate::plan::{Scope, Traces, kinds, second_faults, second_faults_of_race, substitute};
 use crate::run::trial::{Inspection, Suspicion, Trial, TrialResult};
@@ -41,6 +41,15 @@ pub(crate) struct Tester {
     /// Set by the first confirmation that needs to know.
     has_no_sweeper: Arc<OnceLock<bool>>,
     suspicions: Sender<Suspicion>,
+    /// The kinds of message that have a failed test, until their source lines are looked up.
+    failing_kinds: Arc<Mutex<BTreeSet<Option<String>>>>,
+}
+
+/// A use of one of the scheduler's slots.
+enum Task {
+    Test(Box<TestCase>),
+    /// Finds the source lines for this kind of message.
+    SourceLines(Option<String>),
 }
 
 impl Tester {
@@ -56,6 +65,7 @@ impl Tester {
             confirmations: Arc::default(),
             has_no_sweeper: Arc::default(),
             suspicions,
+            failing_kinds: Arc::default(),
         };
         tester.traces = Arc::new(tester.find_points()?);
         Ok(tester)
@@ -186,14 +196,24 @@ impl Tester {
             Some(_) => Interrupt::is_urgent,
             None => Interrupt::is_raised,
         };
+        let last_index = tests.iter().map(|(index, _)| *index).max();
         let pending = tests.into_iter().take_while(move |_| {
             !self.interrupt.is_raised() && deadline.is_none_or(|end| now() < end)
         });
-        let jobs = pending.map(move |(index, test)| {
+        let tests = pending.map(|(index, test)| (index, Task::Test(Box::new(test))));
+        // The last tests leave cores idle, which can already find the source lines of the findings.
+        let failing_kinds = std::iter::from_fn(|| self.failing_kinds().pop_first());
+        let unused_ids = last_index.unwrap_or_default() + 1..;
+        let sources = unused_ids.zip(failing_kinds.map(Task::SourceLines));
+        let jobs = tests.chain(sources).map(move |(id, task)| {
             let tester = self.clone();
             let inspect = inspect.clone();
-            (index, move |slot: &Slot| {
-                tester.test(&test, inspect.as_ref(), slot)
+            (id, move |slot: &Slot| match task {
+                Task::Test(test) => Some(tester.test(&test, inspect.as_ref(), slot)),
+                Task::SourceLines(kind) => {
+                    tester.behavior.calls_with_stacks(kind.as_ref(), slot);
+                    None
+                }
             })
         });
         // While tests wait and the CPU is idle, the next ones start.
@@ -205,7 +225,18 @@ impl Tester {
             on_tick();
             is_canceled(&self.interrupt)
         });
-        results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
+        results
+            .filter(move |(id, _)| Some(*id) <= last_index)
+            .filter_map(|(index, result)| match result {
+                Ok(outcome) => Some((index, outcome?)),
+                Err(error) => Some((index, Err(RehearsalError::Thread(error)))),
+            })
+    }
+
+    fn failing_kinds(&self) -> MutexGuard<'_, BTreeSet<Option<String>>> {
+        self.failing_kinds
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs one test, and keeps its deployment running until the run is interrupted.
@@ -269,6 +300,9 @@ impl Tester {
                 .confirm(outcome.clone(), shortcut, rerun, || slot.release()),
         };
         outcome.duration = now() - started;
+        if outcome.mark.is_failure() {
+            self.failing_kinds().insert(test.kind.clone());
+        }
         Ok(outcome)
     }
 
