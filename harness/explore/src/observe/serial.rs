@@ -7,17 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::Incarnation;
 use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Passed, Reason, RehearsalError};
 use rehearsal_manifest::{Manifest, Restart};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
 
 use crate::compare::State;
 use crate::judge::classify::{Assessment, Rejection};
-use crate::judge::finish::{Pace, is_only_delayed};
+use crate::judge::finish::{Pace, TICK, is_only_delayed};
 use crate::judge::health::Symptoms;
 use crate::judge::horizon::{Age, horizon};
 use crate::model::error::ExploreError;
@@ -444,37 +445,47 @@ impl Client<'_> {
     }
 }
 
+async fn start(context: &Context, setup: &Setup) -> Result<Deployment, RehearsalError> {
+    let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
+    plan.set_delivery_order(DeliveryOrder::Serial);
+    if setup.has_stacks {
+        plan.enable_stacks();
+    }
+    for (role, process) in &context.manifest().processes {
+        plan.set_instances(role.clone(), process.instances.min(1));
+    }
+    let title = format!("control run {}", setup.name);
+    context
+        .start(&setup.name, &title, (&plan, &setup.load))
+        .await
+}
+
+async fn wait_for_snapshot(context: &Context) {
+    while !context.has_forked() {
+        sleep(TICK).await;
+    }
+}
+
+/// Starts all deployments, or none.
 pub(crate) async fn start_all(
     context: &Context,
     setups: impl Iterator<Item = Setup>,
 ) -> Result<Vec<Deployment>, RehearsalError> {
-    let starting = setups.map(
-        async |Setup {
-                   name,
-                   load,
-                   messages,
-                   variant,
-                   has_stacks,
-               }| {
-            let mut plan = context.plan(&load, messages, variant);
-            plan.set_delivery_order(DeliveryOrder::Serial);
-            if has_stacks {
-                plan.enable_stacks();
-            }
-            for (role, process) in &context.manifest().processes {
-                plan.set_instances(role.clone(), process.instances.min(1));
-            }
-            context
-                .start(&name, &format!("control run {name}"), (&plan, &load))
-                .await
-        },
-    );
-    let mut deployments = Vec::new();
-    let mut failure = None;
     // Starting more deployments than there are cores can make a heavy process miss `ready_within`.
     let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-    let starting = futures::stream::iter(starting).buffered(cores.get());
-    for result in starting.collect::<Vec<_>>().await {
+    let cores = Semaphore::new(cores.get());
+    let starting = setups.map(async |setup| {
+        // The start of a forked process mostly waits, so it needs no core of its own.
+        let _core = tokio::select! {
+            biased;
+            core = cores.acquire() => core.ok(),
+            () = wait_for_snapshot(context) => None,
+        };
+        start(context, &setup).await
+    });
+    let mut deployments = Vec::new();
+    let mut failure = None;
+    for result in join_all(starting).await {
         match result {
             Ok(deployment) => deployments.push(deployment),
             Err(error) => failure = failure.or(Some(error)),
