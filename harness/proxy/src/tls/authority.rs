@@ -181,7 +181,9 @@ fn certificate_params(
     params.distinguished_name.push(DnType::CommonName, subject);
     let now = OffsetDateTime::now_utc();
     params.not_before = now - Duration::days(1);
-    params.not_after = now + Duration::days(30);
+    // Processes check this against skipped time, and a yearly task has a horizon of two years.
+    // Some clients reject a certificate that lasts over 825 days.
+    params.not_after = now + Duration::days(820);
     Ok(params)
 }
 
