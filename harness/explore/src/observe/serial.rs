@@ -14,7 +14,6 @@ use rehearsal_core::ids::Incarnation;
 use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Passed, Reason, RehearsalError};
 use rehearsal_manifest::{Manifest, Restart};
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
 
 use crate::compare::State;
 use crate::judge::classify::{Assessment, Rejection};
@@ -28,6 +27,7 @@ use crate::model::point::Load;
 use crate::observe::late::LateWork;
 use crate::source::TracedCall;
 use crate::system::activity::longest_pause;
+use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
 use crate::system::inject::kill_if_slow_to_exit;
 use crate::system::timings::Part;
