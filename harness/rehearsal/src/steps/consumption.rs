@@ -104,11 +104,6 @@ pub(super) fn counts() -> Vec<Step> {
                 let activity = world.wait_until_idle().await?.observer().events_during_calls(&role, calls).await;
                 ensure(activity.is_empty(), || format!("expected no activity, but observed: {}", activity.join(", ")))
             }),
-        StepDefinition::then("at most {int}% of the last {int} finished messages are {state}")
-            .doc("Checks how many of the most recently finished messages are in this terminal state. \
-             If no message finished, the scenario is inconclusive.")
-            .example("Then at most 20% of the last 50 finished messages are quarantined")
-            .run(check_percentage),
     ]
 }
 
@@ -214,33 +209,6 @@ fn hold_until(
     }));
     let target = MessageFilter::Only(vec![message.clone()]);
     world.arm(Frequency::ONCE.fault(effect, Point::stage(at.clone()), target))
-}
-
-async fn check_percentage(
-    world: &mut ScenarioWorld,
-    percent: u64,
-    window: usize,
-    state: String,
-) -> StepResult {
-    let mut states: Vec<(u64, String)> =
-        world.wait_until_idle().await?.observer().ledger(|ledger| {
-            let accounts = ledger.accounts.values();
-            accounts
-                .flat_map(|account| account.terminals.clone())
-                .collect()
-        });
-    states.sort();
-    let latest = &states[states.len().saturating_sub(window)..];
-    if latest.is_empty() {
-        return Err(StepError::inconclusive(
-            "no message finished, so there is no percentage to check",
-        ));
-    }
-    let all = latest.len();
-    let matching = latest.iter().filter(|(_, actual)| *actual == state).count();
-    ensure(matching as u64 * 100 <= percent * all as u64, || {
-        format!("{matching} of the last {all} finished messages are {state}")
-    })
 }
 
 /// Returns the sequence numbers of the first and last history entries in which `stage` was reached.
