@@ -4,7 +4,7 @@ use rehearsal_core::ids::MessageName;
 use rehearsal_manifest::{Editor, Entry, Manifest, NewValue, Submit};
 
 use super::observed::ObservedRun;
-use super::{jobs, names, presets, queues, routes, stages, timers};
+use super::{jobs, names, presets, queues, routes, stages, workers};
 
 const COMMENTED_TERMINAL: &str = "# terminal:";
 
@@ -88,7 +88,7 @@ fn add_consumers(
     runs: &[ObservedRun],
     added: &mut Vec<String>,
 ) {
-    for (role, queues) in timers::consumers(manifest, runs) {
+    for (role, queues) in workers::consumers(manifest, runs) {
         let queues: Vec<String> = queues.into_iter().collect();
         let value = match queues.as_slice() {
             [only] => only.clone(),
@@ -110,7 +110,7 @@ pub(super) fn add_background(
     manifest: &Manifest,
     runs: &[ObservedRun],
 ) -> Vec<String> {
-    let mut entries = timers::polls(manifest, runs);
+    let mut entries = workers::polls(manifest, runs);
     let mut comment = "Background polls. Each must run once more before the system counts as idle.";
     if entries.is_empty() && manifest.idle_detection_warning().is_some() {
         entries.push("{ settle: 3s }".to_owned());

@@ -25,8 +25,8 @@ mod recording;
 mod routes;
 mod stages;
 mod tables;
-mod timers;
 mod tracebacks;
+mod workers;
 
 pub use call_table::table;
 pub use observed::ObservedRun;
