@@ -41,6 +41,7 @@ const CODE: &[&[u8]] = &[
     &[0x31, 0xc0],                               // xor eax, eax
     &[0xc3],                                     // ret
 ];
+/// The opcode of `jmp`. Four bytes follow, with the distance from the end of the instruction.
 const JUMP: u8 = 0xe9;
 const JUMP_LEN: u64 = 5;
 

@@ -165,28 +165,30 @@ impl<K: Eq + Hash> Pace<K> {
     /// Records a call, and returns whether it is routine.
     pub fn record(&mut self, call: K, occurrence: Occurrence) -> bool {
         self.total += 1;
-        let seen = self.calls.entry(call).or_insert(Recurrence {
+        let recurrence = self.calls.entry(call).or_insert(Recurrence {
             count: 1,
             last: occurrence.at,
             is_write: occurrence.is_write,
             gaps: Default::default(),
             period: Duration::MAX,
         });
-        let gap = occurrence.at - seen.last;
-        seen.last = occurrence.at;
+        let gap = occurrence.at - recurrence.last;
+        recurrence.last = occurrence.at;
         if gap >= BURST {
-            seen.count += 1;
-            seen.gaps.rotate_left(1);
-            seen.gaps[0] = gap;
+            recurrence.count += 1;
+            recurrence.gaps.rotate_left(1);
+            recurrence.gaps[0] = gap;
             // The longest of several gaps is the period even if the call occurs twice in each.
-            if seen.count >= ROUTINE {
-                seen.period = seen.period.min(seen.gaps.into_iter().max().unwrap_or(gap));
+            if recurrence.count >= ROUTINE {
+                recurrence.period = recurrence
+                    .period
+                    .min(recurrence.gaps.into_iter().max().unwrap_or(gap));
             }
         }
         let is_routine = if occurrence.moves_messages {
-            seen.count > RETRY_LOOP
+            recurrence.count > RETRY_LOOP
         } else {
-            seen.count > ROUTINE || occurrence.is_housekeeping
+            recurrence.count > ROUTINE || occurrence.is_housekeeping
         };
         if is_routine {
             return true;

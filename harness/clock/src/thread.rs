@@ -120,6 +120,7 @@ impl Signals {
         let field = |name: &str| status.split_once(name)?.1.lines().next();
         let has_wake = |name| {
             let signals = u64::from_str_radix(field(name)?, 16).ok()?;
+            // Signals are numbered from 1, and the bits of the mask from 0.
             Some(signals & (1 << (WAKE - 1)) != 0)
         };
         if field("State:\t")?.starts_with('Z') {

@@ -20,7 +20,7 @@ pub(super) struct ServeArguments {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Server {
-    /// Serve SQS standard queues on 127.0.0.1
+    /// Serve SQS queues on 127.0.0.1
     Queue(ServeQueue),
     /// Serve a PostgreSQL database on 127.0.0.1
     Database(ServeDatabase),

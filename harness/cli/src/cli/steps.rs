@@ -57,11 +57,14 @@ pub(super) fn steps(
         .iter()
         .map(|word| word.to_lowercase())
         .collect();
-    let found = search(&library, &arguments.words.join(" "));
+    let suggestions = search(&library, &arguments.words.join(" "));
     let steps: Vec<&Step<_>> = if words.is_empty() {
         library.steps().iter().collect()
     } else {
-        let indexes: IndexSet<usize> = found.iter().map(|suggestion| suggestion.step).collect();
+        let indexes: IndexSet<usize> = suggestions
+            .iter()
+            .map(|suggestion| suggestion.step)
+            .collect();
         indexes
             .into_iter()
             .map(|index| &library.steps()[index])
@@ -84,13 +87,13 @@ pub(super) fn steps(
                     doc(suggestion)
                 )
             };
-            found.iter().map(describe).collect()
+            suggestions.iter().map(describe).collect()
         };
         let mut has_match = !steps.is_empty();
         // If the user has no manifest, the names of processes, stages and queues come from a
         // placeholder project, so do not list them.
-        let named = library.names().filter(|_| !has_no_manifest);
-        for (kind, names) in named {
+        let names_by_parameter = library.names().filter(|_| !has_no_manifest);
+        for (kind, names) in names_by_parameter {
             let doc = |name: &str| {
                 library
                     .name_description(kind, name)

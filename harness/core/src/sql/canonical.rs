@@ -9,6 +9,8 @@
 //!   therefore never matches.
 //! - SQL that is not executed is removed, such as a function body or the query after `EXPLAIN`.
 //!
+//! With `|` for the separator, `DELETE FROM public."jobs";` becomes `|delete|from|jobs|`.
+//!
 //! A table name is *unqualified* if it has no schema. If a session sets `search_path`, its
 //! unqualified tables are assumed to be in the first schema. An unqualified pattern might mean a
 //! different schema, so its match is reported as [`Found::Unqualified`].
@@ -157,11 +159,13 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Writes `parts` as one token.
     fn put(&mut self, parts: &[&str]) {
         if self.text.is_empty() {
             self.text.push(SEPARATOR);
         }
         for part in parts {
+            // A separator inside a literal or a quoted name would split it into several tokens.
             if part.contains(SEPARATOR) {
                 self.text.push_str(&part.replace(SEPARATOR, "\u{2}"));
             } else {
@@ -176,6 +180,7 @@ impl<'a> Writer<'a> {
             Token::Word(_) | Token::Quoted(_) => self.push_name(token),
             Token::Text { .. } => {
                 let content = token.content().unwrap_or_default();
+                // The opening quote keeps a literal from matching a name with the same text.
                 self.put(&["'", &content.to_lowercase()]);
                 PreviousToken::Other
             }
@@ -205,6 +210,7 @@ impl<'a> Writer<'a> {
     fn push_name(&mut self, token: Token<'_>) -> PreviousToken {
         let name = token.name().unwrap_or(Cow::Borrowed(""));
         let quoted = matches!(token, Token::Quoted(_)) && !is_plain(&name);
+        // `ONLY` is dropped, so that the pattern `UPDATE jobs` matches `UPDATE ONLY jobs`.
         if !quoted && name == "only" && self.last == PreviousToken::Table {
             return PreviousToken::Table;
         }
@@ -212,6 +218,7 @@ impl<'a> Writer<'a> {
         if self.last == PreviousToken::Table
             && temporary.is_some_and(|names| names.contains(&*name))
         {
+            // This is one token, so that a pattern for the permanent table does not match.
             self.put(&["pg_temp.", &name]);
             return PreviousToken::Name;
         }
@@ -252,10 +259,11 @@ impl<'a> Writer<'a> {
         if !self.text.ends_with(PUBLIC) {
             return false;
         }
+        // The separator before `public` stays, because it also ends the previous token.
         self.text.truncate(self.text.len() - PUBLIC.len() + 1);
         if self.text.ends_with("\u{1}.\u{1}") {
-            let database = self.text[..self.text.len() - 3].rfind(SEPARATOR);
-            self.text.truncate(database.map_or(0, |at| at + 1));
+            let before_database = self.text[..self.text.len() - 3].rfind(SEPARATOR);
+            self.text.truncate(before_database.map_or(0, |at| at + 1));
         }
         if self.text.len() == 1 {
             self.text.clear();
@@ -267,6 +275,7 @@ impl<'a> Writer<'a> {
     }
 
     fn finish(mut self) -> Canonical {
+        // A table name at the very end is still waiting for its next token.
         self.qualify(Token::Symbol(";"));
         while self.text.ends_with("\u{1};\u{1}") {
             self.text.truncate(self.text.len() - 2);
@@ -275,6 +284,7 @@ impl<'a> Writer<'a> {
             self.text.clear();
         }
         Canonical {
+            // `find` needs the separator before the main statement.
             main: self.main.saturating_sub(1).min(self.text.len()),
             tokens: TokenFilter::new(&self.text),
             text: self.text,

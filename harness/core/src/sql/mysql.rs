@@ -57,6 +57,7 @@ impl MySqlDialect {
     }
 
     /// Replaces each `?` or `$1` in a statement of the manifest with a string literal.
+    /// The literal uses backslash escapes, so the session must not have `NO_BACKSLASH_ESCAPES`.
     pub fn bind(sql: &str, value: &str) -> String {
         let literal = format!("'{}'", value.replace('\\', r"\\").replace('\'', "''"));
         let pieces = Self::default().pieces(sql.as_bytes());
@@ -67,12 +68,13 @@ impl MySqlDialect {
         parts.collect()
     }
 
+    /// Splits `sql` into pieces, each with its range of bytes. The ranges leave no gaps.
     fn pieces(self, sql: &[u8]) -> impl Iterator<Item = (Piece, Range<usize>)> {
         let mut at = 0;
-        let mut is_executable = false;
+        let mut in_executable_comment = false;
         std::iter::from_fn(move || {
             let rest = &sql[at..];
-            let until = |end: &[u8]| {
+            let length_through = |end: &[u8]| {
                 let found = rest
                     .windows(end.len())
                     .skip(1)
@@ -85,16 +87,19 @@ impl MySqlDialect {
                 [b'"', ..] if self.has_ansi_quotes => named(quoted(rest, false)),
                 [b'\'' | b'"', ..] => self.literal(&[], rest),
                 [b'?', ..] => (Piece::Parameter, 1),
-                [b'#', ..] | [b'-', b'-', 0..=b' ', ..] => (Piece::Space, until(b"\n")),
+                // In MySQL, `--` starts a comment only before a space or a control character.
+                [b'#', ..] | [b'-', b'-', 0..=b' ', ..] => (Piece::Space, length_through(b"\n")),
+                // The server runs the SQL in an *executable comment*, such as `/*!50100 commit*/`,
+                // so only the marks and the version are dropped. `/*M!` is MariaDB's form.
                 [b'/', b'*', b'!', code @ ..] | [b'/', b'*', b'M', b'!', code @ ..] => {
-                    is_executable = true;
+                    in_executable_comment = true;
                     let version = code.iter().take_while(|byte| byte.is_ascii_digit()).count();
                     (Piece::Space, rest.len() - code.len() + version)
                 }
-                [b'/', b'*', ..] => (Piece::Space, until(b"*/")),
-                [b'*', b'/', ..] if std::mem::take(&mut is_executable) => (Piece::Space, 2),
+                [b'/', b'*', ..] => (Piece::Space, length_through(b"*/")),
+                [b'*', b'/', ..] if std::mem::take(&mut in_executable_comment) => (Piece::Space, 2),
                 _ => match rest.split_at(rest.iter().take_while(|byte| is_word(**byte)).count()) {
-                    // A character set such as `_binary`, or the mark of a hexadecimal string.
+                    // A character set (`_binary'a'`, `n'a'`) or a hexadecimal string (`x'61'`).
                     (prefix @ ([b'_', ..] | [b'x' | b'X' | b'n' | b'N']), quoted @ [b'\'', ..]) => {
                         self.literal(prefix, quoted)
                     }

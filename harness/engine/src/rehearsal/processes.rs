@@ -509,14 +509,16 @@ impl Processes {
     /// reads a setting must expect what the process was told.
     pub(super) fn render_for(&self, template: &Template, process: Option<&Incarnation>) -> String {
         let lookup = |name: &str| {
-            let own = process
+            let overridden = process
                 .into_iter()
                 .flat_map(|process| self.0.overrides.settings_of(process));
-            let own = own
+            let overridden = overridden
                 .filter(|(setting, _)| *setting == name)
                 .last()
                 .map(|(_, value)| value);
-            own.or(self.0.dependencies.settings().get(name)).cloned()
+            overridden
+                .or(self.0.dependencies.settings().get(name))
+                .cloned()
         };
         template.render(&lookup).unwrap_or_default()
     }

@@ -68,8 +68,8 @@ impl StartCache {
                 }
             }
         }
-        let own = spec.environment.entry(JAVA_OPTIONS.into()).or_default();
-        *own = format!("{options} {}", own.display()).into();
+        let java_options = spec.environment.entry(JAVA_OPTIONS.into()).or_default();
+        *java_options = format!("{options} {}", java_options.display()).into();
         // Node has this cache since version 22.
         let compiled = spec.environment.entry("NODE_COMPILE_CACHE".into());
         compiled.or_insert_with(|| self.directory.join("node").into());

@@ -132,6 +132,8 @@ impl State {
                         state.expiring.push(item);
                     }
                     Some(lifetime) => {
+                        // The remaining lifetime depends on when it is read, so it is rounded to
+                        // days.
                         let days = (lifetime.as_secs() + DAY / 2) / DAY;
                         item.leaves.insert(LIFETIME.to_owned(), days.into());
                         state.items.push(item);
@@ -398,6 +400,7 @@ fn parse_form(text: &str) -> Option<Value> {
     is_lossless.then(|| rehearsal_manifest::lookup::parse_form(text.as_bytes()))
 }
 
+/// Guesses whether `name` is an ID or a time. A name such as `sha256` has too few digits to count.
 fn is_generated(name: &str) -> bool {
     name.chars().filter(char::is_ascii_digit).count() >= 4
 }

@@ -448,6 +448,7 @@ pub(super) fn parse_time(word: &str, now: f64) -> Option<f64> {
     let time = match ISO.captures(decoded.as_deref().unwrap_or(word)) {
         Some(iso) => {
             let part = |index, default| iso.get(index).map_or(default, |group| group.as_str());
+            // RFC 3339 needs `+01:00` in place of `+01` or `+0100`.
             let zone = match part(4, "Z") {
                 "Z" | "UTC" => "Z".to_owned(),
                 zone if zone.len() == 3 => format!("{zone}:00"),

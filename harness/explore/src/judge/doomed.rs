@@ -72,8 +72,9 @@ impl Writes {
             .copied()
             .filter(|answered| answered.call.id < error);
         // A status that a finished job has left is not this job's to replace.
-        let own = earlier.take_while(|answered| answered.settled == 0 || answered.received > 0);
-        Self::among(own.filter(is_committed))
+        let job_calls =
+            earlier.take_while(|answered| answered.settled == 0 || answered.received > 0);
+        Self::among(job_calls.filter(is_committed))
     }
 
     /// Returns the calls that may have written the record of `difference`.

@@ -97,10 +97,10 @@ impl StackTrace {
 
     /// Returns the route of the process's last request, if the stub answers it without any data.
     fn last_empty_reply(&self, manifest: &Manifest, calls: &[AnsweredCall]) -> Option<String> {
-        let own = calls
+        let process_calls = calls
             .iter()
             .filter(|answered| answered.call.incarnation.role == self.process);
-        let (service, method, path) = own.rev().find_map(|answered| {
+        let (service, method, path) = process_calls.rev().find_map(|answered| {
             let call = &answered.call.normalized;
             match &call.signature {
                 Signature::Request { method, path } => Some((&call.dependency, method, path)),

@@ -295,6 +295,7 @@ const HALF_ID: usize = 4;
 
 fn digest(value: &impl Serialize) -> String {
     let json = serde_json::to_vec(value).expect("a site is always serializable");
+    // Each byte gives two hexadecimal digits.
     hex(&Sha256::digest(json)[..HALF_ID / 2])
 }
 

@@ -463,6 +463,7 @@ impl Workload {
         let serial = |order: &Vec<u32>, variant| self.serial(order, variant);
         let first = &self.orders[0];
         let orders = &self.orders[1..];
+        // The first two runs have the variants 0 and 1, so these get other sequence values.
         let more = run_serial(context, &[serial(first, 2), serial(first, 3)]).await?;
         // The new runs come first, because `expected` takes the state after the extra message from
         // the first run.

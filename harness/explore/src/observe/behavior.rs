@@ -200,9 +200,11 @@ fn find_baseline(
         housekeeping: Arc::default(),
         has_no_sweeper: false,
     };
-    let own = context.clone();
+    let job_context = context.clone();
     let job = move |slot: &Slot| {
-        slot.block_on(async { Baseline::new(&own, run_controls(&own, &sender).await?).await })
+        slot.block_on(async {
+            Baseline::new(&job_context, run_controls(&job_context, &sender).await?).await
+        })
     };
     match run_jobs(vec![job], interrupt)?
         .remove(0)

@@ -416,14 +416,14 @@ impl Observer<'_> {
             // The suspected calls may come from time alone. Bring the system without messages to
             // the same age, to see whether it makes them too.
             if aging.age < age && find(&aging.calls).is_some() {
-                let known = self.restart.calls().answered.len();
+                let earlier_count = self.restart.calls().answered.len();
                 self.restart
                     .skip_until(age.saturating_sub(aging.age), pace, || false)
                     .await;
                 aging.age = age;
                 aging
                     .calls
-                    .extend_from_slice(&self.restart.calls().answered[known..]);
+                    .extend_from_slice(&self.restart.calls().answered[earlier_count..]);
             }
             let previous = std::mem::replace(&mut late, find(&aging.calls));
             let may_work = deployment

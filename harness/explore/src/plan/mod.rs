@@ -429,6 +429,7 @@ pub(crate) fn second_faults(
 /// Returns the second faults that can follow the race `first`: a hold of the actor that overtakes
 /// it, and a crash of a consumer. `later` has the calls that came after the first hold. `flows` are
 /// those of the held message and of the other one.
+/// The flag is true for a hold, so `order_pairs` puts the holds before the crashes.
 pub(crate) fn second_faults_of_race(
     scope: Scope<'_>,
     first: &TestCase,

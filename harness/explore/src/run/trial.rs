@@ -486,10 +486,12 @@ impl<'a> Trial<'a> {
             && let Some(point) = test.site.crash_point()
         {
             let digests = |calls: &[AnsweredCall]| -> BTreeSet<u64> {
-                let own = calls
+                let calls_at_point = calls
                     .iter()
                     .filter(|answered| point.call.covers(&answered.call.normalized));
-                own.map(|answered| answered.call.values[0]).collect()
+                calls_at_point
+                    .map(|answered| answered.call.values[0])
+                    .collect()
             };
             let next = digests(&workload.runs[0].next_calls);
             // The error must end if the harness cannot tell the requests of two messages apart.
@@ -612,12 +614,12 @@ impl<'a> Trial<'a> {
             .hits(*start.faults.first()?)
             .into_iter()
             .next()?;
-        let own = work
+        let process_calls = work
             .clone()
             .filter(|answered| answered.call.incarnation == error.incarnation);
         Some(Doomed::PermanentError {
             at_error: start.at_error.clone(),
-            before: Writes::of_job_before(&own.collect::<Vec<_>>(), error.call),
+            before: Writes::of_job_before(&process_calls.collect::<Vec<_>>(), error.call),
             after: Writes::among(work.filter(|answered| answered.call.id > error.call)),
         })
     }
@@ -636,7 +638,7 @@ impl<'a> Trial<'a> {
         let mut final_state = None;
         let mut left_to_timers = None;
         // Reading the state is costly, so it is not read again during this part of a silence.
-        let mut known = Duration::ZERO..Duration::ZERO;
+        let mut reads_paused = Duration::ZERO..Duration::ZERO;
         let is_final = async |pending: &[Reason], quiet: Duration| {
             // Skipping time uses the CPU, so such a test keeps its slot.
             if quiet > WAITING && !deployment.is_skipping() {
@@ -649,7 +651,7 @@ impl<'a> Trial<'a> {
                 Next::ExpireDeliveries => {
                     return Ok(!skip_visibility_timeouts(deployment).await && is_long);
                 }
-                Next::Compare if is_long || !known.contains(&quiet) => {}
+                Next::Compare if is_long || !reads_paused.contains(&quiet) => {}
                 Next::Compare | Next::Wait => return Ok(false),
             }
             let state = deployment.state().await?.since(initial);
@@ -672,7 +674,7 @@ impl<'a> Trial<'a> {
             };
             let wait = workload.pace.remaining_wait(&comparison, memory);
             final_state = wait.is_some_and(|wait| quiet >= wait).then_some(state);
-            known = quiet..wait.unwrap_or(quiet + workload.pace.observe / 2);
+            reads_paused = quiet..wait.unwrap_or(quiet + workload.pace.observe / 2);
             Ok(final_state.is_some() || is_long)
         };
         let mut unfinished = deployment.watch(is_final).await?;

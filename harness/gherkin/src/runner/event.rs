@@ -125,7 +125,8 @@ impl RunResult {
         scenarios.filter_map(move |(index, scenario)| (!is_explained(index)).then_some(scenario))
     }
 
-    /// Returns the first test of `finding`, unless the results were edited.
+    /// Returns the first test of `finding`. Results can be loaded from a file, so an index that is
+    /// out of range gives `None` instead of a panic.
     pub(crate) fn example(&self, finding: &FindingReport) -> Option<&ScenarioInfo> {
         Some(&self.scenarios.get(*finding.tests.first()?)?.0)
     }

@@ -78,14 +78,18 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         Vec::new()
     }
 
+    /// Returns whether the server answered without an error.
     fn is_success(&self) -> bool;
 
-    /// Returns whether the server only asks for the same request in another form. The two count as one call.
+    /// Returns whether the server only asks for the same request in another form, as Redis does
+    /// with `NOSCRIPT`. The two requests count as one call.
     fn asks_to_resend(&self) -> bool {
         false
     }
 
-    /// Returns whether the response shows that the call took effect.
+    /// Returns whether the response shows that the call took effect. Only such a response can reach
+    /// a stage. This differs from `is_success`: an HTTP response counts whatever its status is, and
+    /// an empty AMQP reply does not. It also differs from `wrote`, because a read counts too.
     fn took_effect(&self) -> bool {
         self.is_success()
     }
@@ -105,12 +109,14 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         None
     }
 
-    /// Returns whether a transaction is open after the call.
+    /// Returns whether a transaction is open after the call. `None` means that the response does
+    /// not show this, so the engine keeps the previous state.
     fn is_in_transaction(&self) -> Option<bool> {
         None
     }
 
-    /// Returns whether the open transaction has written anything.
+    /// Returns whether the open transaction has written anything. `None` means that the response
+    /// does not show this, as for a `SELECT` that may follow an earlier write.
     fn has_uncommitted_writes(&self) -> Option<bool> {
         None
     }

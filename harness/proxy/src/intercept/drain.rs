@@ -70,6 +70,7 @@ fn lists_half_open(table: &str, address: SocketAddrV4) -> bool {
     let number = u32::from_ne_bytes(address.ip().octets());
     let local = format!("{number:08X}:{:04X}", address.port());
     table.lines().any(|line| {
+        // The columns are the row number, the local address, the remote address and the state.
         let mut fields = line.split_ascii_whitespace().skip(1);
         fields.next() == Some(local.as_str()) && fields.nth(1) == Some(SYN_RECV)
     })

@@ -55,6 +55,7 @@ pub fn stub_routes(manifest: &Manifest, dependency: &DependencyName) -> Vec<Rout
         group: None,
         key_header: None,
         replies: vec![RouteReply {
+            // This is SMTP's code for an accepted mail, and not an HTTP status.
             status: 250,
             body: ReplyBody::Empty,
         }],

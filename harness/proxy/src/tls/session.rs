@@ -194,6 +194,7 @@ impl SessionState {
     }
 
     fn seal(&mut self, plain: &[u8]) -> io::Result<Vec<u8>> {
+        // If the flag is still set, the previous record is incomplete and no other can follow it.
         if std::mem::replace(&mut self.is_mid_record, true) {
             return Err(ErrorKind::BrokenPipe.into());
         }

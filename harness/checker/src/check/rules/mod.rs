@@ -148,7 +148,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Ve
         .collect()
 }
 
-/// Returns the violations of [`Rule::MessageLost`], even if the manifest turns that rule off.
+/// Returns the violations of [`Rule::MessageLost`] alone.
 pub fn lost_messages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     message_lost::check(evidence, ledger)
 }

@@ -2,7 +2,7 @@
 //!
 //! In two cases, the exit leads to the verdict `error` instead of `failed`:
 //!
-//! - The process never made a call, so it probably failed to start.
+//! - No incarnation of the instance has made a call, so it probably failed to start.
 //! - The process had received a message that the harness could not identify. That message may be
 //!   one that the scenario expects to crash the process.
 //!
@@ -30,7 +30,7 @@ pub(in crate::check) struct UnexpectedExits {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Exemption {
     None,
-    /// The process never made a call.
+    /// No incarnation of the instance made a call before the exit.
     NeverCalled,
     /// The process received an unidentified message. It could be a kind that is expected to crash
     /// this role.
@@ -52,7 +52,8 @@ pub(in crate::check) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Unexpe
     let mut output: BTreeMap<&Incarnation, String> = BTreeMap::new();
     let mut groups: BTreeMap<GroupKey<'_>, Group<'_>> = BTreeMap::new();
     let kinds = evidence.manifest.messages.kinds.values();
-    let crashable: BTreeSet<&RoleName> = kinds.filter_map(|kind| kind.kills.as_ref()).collect();
+    let roles_expected_to_crash: BTreeSet<&RoleName> =
+        kinds.filter_map(|kind| kind.kills.as_ref()).collect();
     for entry in evidence.entries {
         match &entry.event {
             Event::Called { caller, .. } => {
@@ -86,7 +87,9 @@ pub(in crate::check) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Unexpe
                 };
                 let exemption = if !callers.contains(&key) {
                     Exemption::NeverCalled
-                } else if crashable.contains(&incarnation.role) && holds_unidentified() {
+                } else if roles_expected_to_crash.contains(&incarnation.role)
+                    && holds_unidentified()
+                {
                     Exemption::MayBeExpected
                 } else {
                     Exemption::None

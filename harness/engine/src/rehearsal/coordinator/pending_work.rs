@@ -99,8 +99,8 @@ impl PendingWorkTracker {
             Reason::Queue {
                 dependency, queue, ..
             } => {
-                let at = (dependency.clone(), queue.clone());
-                let server_name = self.shared.queues().get(&at).unwrap_or(queue);
+                let queue_ref = (dependency.clone(), queue.clone());
+                let server_name = self.shared.queues().get(&queue_ref).unwrap_or(queue);
                 let mut deliveries = state.journal.deliveries(Deliveries::visibility_changed);
                 deliveries.retain(|one| one.dependency == *dependency && one.queue == *server_name);
                 deliveries
@@ -114,8 +114,8 @@ impl PendingWorkTracker {
         let live = state.lifecycles.incarnations();
         for incarnation in live.filter(|one| !state.journal.is_left_suspended(one)) {
             let consumes = state.consumers.consumed(&incarnation.role);
-            let own = Caller::Process(incarnation.clone());
-            let effect = state.activity.last_effect_of(&own);
+            let caller = Caller::Process(incarnation.clone());
+            let effect = state.activity.last_effect_of(&caller);
             for ((dependency, queue), is_declared) in &consumes {
                 let latest = state
                     .activity

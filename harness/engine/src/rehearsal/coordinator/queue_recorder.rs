@@ -108,6 +108,7 @@ impl QueueRecorder {
             .correlator
             .correlate_queue_message(call, kind, &all, &content);
         let mut ids = IdCandidate::exact_values(ids);
+        // A single ID adds nothing to the history if its message is already known.
         if message.is_some() && ids.len() < 2 {
             ids.clear();
         }

@@ -715,7 +715,7 @@ impl Correlator {
             ..
         } = pending;
         // An ID may have become known since the call was correlated.
-        let known = !self
+        let has_known_id = !self
             .aliases
             .messages(ids.iter().chain(&fallback_ids))
             .is_empty();
@@ -735,7 +735,7 @@ impl Correlator {
             injections: Vec::new(),
             undecided: Vec::new(),
         });
-        if known {
+        if has_known_id {
             self.deferred.mark_due(number);
         }
         number

@@ -164,9 +164,10 @@ impl TerminalStages {
             return candidates;
         }
         let subscriber_of = |terminal: &StageName| self.manifest.subscriber_for_stage(terminal);
-        let own = subscriber_of(stage);
-        let unfinished =
-            self.not_yet_reached(&candidates, |terminal| subscriber_of(terminal) == own);
+        let subscriber = subscriber_of(stage);
+        let unfinished = self.not_yet_reached(&candidates, |terminal| {
+            subscriber_of(terminal) == subscriber
+        });
         if !fits(unfinished.len()) {
             self.journal.record_ambiguous_once(&format!(
                 "cannot tell which messages reached the stage `{stage}`: a statement lists {} \
