@@ -74,12 +74,12 @@ impl MySqlDialect {
         let mut in_executable_comment = false;
         std::iter::from_fn(move || {
             let rest = &sql[at..];
+            // The end must not overlap the opening mark, as it would in `/*/`.
             let length_through = |end: &[u8]| {
-                let found = rest
-                    .windows(end.len())
-                    .skip(1)
-                    .position(|window| window == end);
-                found.map_or(rest.len(), |offset| offset + 1 + end.len())
+                let mut windows = rest.windows(end.len()).skip(end.len());
+                windows
+                    .position(|window| window == end)
+                    .map_or(rest.len(), |offset| offset + 2 * end.len())
             };
             let (piece, length) = match rest {
                 [] => return None,
@@ -190,6 +190,7 @@ mod tests {
                 "select 'ab', 'ab', max'c'",
             ),
             ("/* it's */select 1--1 # it's\n-- x", " select 1- -1   "),
+            ("/*/ x */commit", " commit"),
             ("/*!50100 commit*/", "  commit "),
             ("select 'open", "select 'open'"),
         ] {
