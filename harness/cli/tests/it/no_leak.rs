@@ -11,6 +11,8 @@ const FORBIDDEN_WORDS: [&str; 2] = ["document", "notification"];
 const CUCUMBER_EXCEPTION: &str = "gherkinDocument";
 /// Allowed because Redis has a subcommand with this name.
 const REDIS_EXCEPTION: &str = "MAINT_NOTIFICATIONS";
+/// Allowed because River has a table with this name.
+const RIVER_EXCEPTION: &str = "river_notification";
 /// Allowed in JavaScript files because they are part of the DOM API.
 const DOM_EXCEPTIONS: [&str; 2] = ["document.documentElement", "document."];
 
@@ -51,7 +53,8 @@ fn leaks_in(file: &Path) -> Vec<String> {
         .filter(|(_, line)| {
             let mut line = line
                 .replace(CUCUMBER_EXCEPTION, "")
-                .replace(REDIS_EXCEPTION, "");
+                .replace(REDIS_EXCEPTION, "")
+                .replace(RIVER_EXCEPTION, "");
             if file.extension().is_some_and(|extension| extension == "js") {
                 for word in DOM_EXCEPTIONS {
                     line = line.replace(word, "");
