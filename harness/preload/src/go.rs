@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
-use crate::stacks::Frame;
+use crate::frame::Frame;
 
 /// The start of the `pcHeader` of a program whose instructions can start at any byte, as on x86-64.
 const HEADER: u64 = 0x0801_0000_ffff_fff1;

@@ -9,6 +9,7 @@
 //!
 //! The library holds no policy. It reads what the harness has decided, and reports what it has seen.
 
+mod frame;
 pub mod go;
 mod library;
 pub mod stacks;

@@ -19,6 +19,7 @@ use std::io::Write as _;
 use std::ops::Range;
 use std::path::PathBuf;
 
+pub use crate::frame::Frame;
 use crate::go::Tables;
 use crate::library::{Library, Variables, append, create_directory, write};
 
@@ -29,16 +30,6 @@ const PYTHON_HOOK: (&str, &str) = (
 const NODE_HOOK: (&str, &str) = ("stacks.cjs", include_str!("../hooks/stacks.cjs"));
 /// The files of the frames that run Python's event loop.
 const EVENT_LOOP: [&str; 2] = ["asyncio/events.py", "asyncio/runners.py"];
-
-/// One function call of a stack.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Frame {
-    /// The path as the runtime knows it. For Java it is the package's path and the file's name.
-    pub file: String,
-    /// The line, counted from 1. It is 0 if it is unknown, or if an origin's frame has moved on.
-    pub line: u32,
-    pub function: String,
-}
 
 /// The frames of one write, each list from the innermost on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
