@@ -275,7 +275,7 @@ pub(crate) fn cause(
             "stale copy in a job's arguments: {held} writes without a read, and the record has changed since {call}"
         ),
         Shape::LostUpdate => {
-            format!("lost update: {held} writes back a value from {call}, which has changed since")
+            format!("lost update: {held} overwrites a change that was made after {call}")
         }
         Shape::CheckThenAct => {
             format!("check-then-act: the result of {call} is out of date at {held}")
@@ -345,7 +345,7 @@ pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
         }
         Shape::ClaimNotReleased => "let the claim expire, so that another attempt can take over",
         Shape::ErrorNotRetried => {
-            "retry the call, or let the job fail so that its queue retries it"
+            "retry the call, or make the job safe to repeat and then let its queue retry it"
         }
     }
 }
