@@ -380,7 +380,32 @@ pub(crate) fn pattern<'f>(
         }
         _ => return None,
     };
+    if shape == Shape::CheckThenAct && !(same_read.is_some() && held.writes(difference)) {
+        return Some((
+            shape,
+            first_open_check(flow, held, &earlier).unwrap_or(read),
+        ));
+    }
     Some((shape, read))
+}
+
+/// Returns the first of the `earlier` reads whose state the actor has yet to write when it is `held`.
+/// The trace does not show which of several reads is the check, but a lock before the first covers all.
+fn first_open_check<'f>(
+    flow: &Flow,
+    held: &FlowCall,
+    earlier: &[&'f FlowCall],
+) -> Option<&'f FlowCall> {
+    let remaining: Vec<&FlowCall> = flow
+        .calls_of(held.process.as_str())
+        .skip_while(|call| !std::ptr::eq(*call, held))
+        .take_while(|call| !call.kind.is_delivery())
+        .filter(|call| !flow.uses_library(&call.call))
+        .collect();
+    earlier
+        .iter()
+        .copied()
+        .find(|read| is_read(read) && remaining.iter().any(|call| conflict(read, call)))
 }
 
 #[cfg(test)]
@@ -601,5 +626,16 @@ mod tests {
             .filter(|call| may_share_memory(&own, &point(call)))
             .collect();
         assert_eq!(holds, ["POST /b", "select from c"]);
+    }
+
+    #[test]
+    fn the_check_is_the_first_read_whose_write_is_still_to_come() {
+        let flow = flow(
+            "select from prices, select from orders, select from plans, update plans, update orders",
+        );
+        for (held, damage) in [("update plans", "invoices"), ("update orders", "plans")] {
+            let (_, check) = pattern(&flow, &point(held), &damaged(Unexpected, damage)).unwrap();
+            assert_eq!(check.call.to_string(), "select from orders", "{held}");
+        }
     }
 }
