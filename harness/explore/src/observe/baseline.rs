@@ -334,7 +334,11 @@ impl Workload {
         slot: &Slot,
     ) -> Option<&Expected> {
         let run_controls = || {
-            let runs = [0, 1].map(|variant| self.serial(&[1, 1], variant));
+            let runs = [0, 1].map(|variant| Serial {
+                // A client repeats its request at once, and not after the next periodic run.
+                defers_late_work: true,
+                ..self.serial(&[1, 1], variant)
+            });
             let runs = slot.block_on(run_serial(context, &runs)).ok()?.ok()?;
             expected(filter, &[&runs[0], &runs[1]]).ok()
         };

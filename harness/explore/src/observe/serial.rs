@@ -380,7 +380,9 @@ impl Client<'_> {
                 .watch(async |_, quiet| Ok(quiet >= pause))
                 .await?;
         }
-        if !(has_late_work && self.run.defers_late_work) || self.run.order.last() == Some(&number) {
+        // A repeated message has the same number, so only the position tells.
+        let is_last = self.calls.len() + 1 == self.run.order.len();
+        if !(has_late_work && self.run.defers_late_work) || is_last {
             self.await_late_work(number, first).await;
             self.finish(pause).await?;
         }
