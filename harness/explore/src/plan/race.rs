@@ -548,6 +548,12 @@ mod tests {
                 "a",
                 Some(Shape::EnqueueBeforeCommit),
             ),
+            (
+                "select from a, update a, select from b",
+                Unexpected,
+                "c",
+                None,
+            ),
             ("update b, update a", Changed, "a", None),
         ] {
             let flow = flow(calls);
