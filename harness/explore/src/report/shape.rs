@@ -255,7 +255,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
         {
             return Some((Shape::NotIdempotent, opening));
         }
-        let is_split = self.are_writes_to_one_store(opening);
+        // No transaction can hold a request that lies between the two writes.
+        let is_split = self.are_writes_to_one_store(opening) && !self.has_lost_own_request();
         is_split.then_some((Shape::TwoWrites, opening))
     }
 
@@ -321,8 +322,12 @@ impl<'a, 'w> Suspects<'a, 'w> {
             // A status such as `sending` is neither the first nor the last value of its column.
             CallKind::Write => own.any(|difference| {
                 // A new row that the very next write completes guards no work.
-                let completions = usize::from(opening.call.to_string().contains("insert "));
+                let is_insert = opening.call.to_string().contains("insert ");
+                let completions = usize::from(is_insert);
+                // After the job has marked its work in another way, a new row is only a log.
+                let is_log = is_insert && self.has_earlier_write();
                 has_intermediate_status(difference)
+                    && !is_log
                     && self
                         .rest
                         .iter()
@@ -332,6 +337,14 @@ impl<'a, 'w> Suspects<'a, 'w> {
             _ => false,
         };
         is_claim.then_some(opening)
+    }
+
+    /// Returns whether the job has made a write of its own before the call that opens the window.
+    fn has_earlier_write(&self) -> bool {
+        let earlier = self.done.iter().rev().skip(1);
+        earlier
+            .take_while(|call| !call.kind.is_delivery())
+            .any(|call| call.kind == CallKind::Write && !self.flow.is_library_call(call))
     }
 
     fn cause_of_loss(&self) -> Option<(Shape, &'a FlowCall)> {
@@ -782,5 +795,21 @@ mod tests {
             diagnose(&calls, lost),
             "claim-not-released receive (library)"
         );
+    }
+
+    #[test]
+    fn a_new_row_is_a_claim_only_as_the_first_write() {
+        for (calls, is_claim) in [
+            ("receive, insert z, POST /a, update z, ack", true),
+            ("receive, update y, insert z, POST /a, update z, ack", false),
+        ] {
+            let mut outcome = failed(after(Kill, "insert z"), &[(Missing, "partner/a")]);
+            outcome.differences.push(status("z", "sending"));
+            assert_eq!(
+                diagnose(&flow(calls), outcome).starts_with("claim-not-released"),
+                is_claim,
+                "{calls}"
+            );
+        }
     }
 }
