@@ -381,10 +381,9 @@ pub(crate) fn pattern<'f>(
         _ => return None,
     };
     if shape == Shape::CheckThenAct && !(same_read.is_some() && held.writes(difference)) {
-        return Some((
-            shape,
-            first_open_check(flow, held, &earlier).unwrap_or(read),
-        ));
+        // Without a write to come, only the held call can be the act, and a read is not one.
+        let fallback = Some(read).filter(|_| !is_read(held));
+        return Some((shape, first_open_check(flow, held, &earlier).or(fallback)?));
     }
     Some((shape, read))
 }
