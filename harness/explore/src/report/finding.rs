@@ -175,6 +175,13 @@ impl Member<'_> {
         {
             return false;
         }
+        // Neither a library's setting nor a retry saves a job that cannot succeed.
+        if two.trigger.fault.dooms_job()
+            && !one.trigger.fault.dooms_job()
+            && (is_library(self) || shape == Some(Shape::ErrorNotRetried))
+        {
+            return false;
+        }
         match (&one.positions, &two.positions) {
             // A job that cannot succeed loses its work for a reason of its own, unless a crash at
             // each of those calls would lose it too.
@@ -324,7 +331,7 @@ mod tests {
     use super::*;
     use crate::compare::DifferenceKind::{Duplicate, Missing};
     use crate::for_tests::{after, failed, flow, nth, test};
-    use crate::model::fault_kind::FaultKind::{Kill, LostReply, Rejected};
+    use crate::model::fault_kind::FaultKind::{Kill, LostReply, PermanentError, Rejected};
     use crate::model::outcome::{FollowUp, MarkReason, ReasonId};
 
     /// Lists each finding with its owner, its damaged state and its number of tests.
@@ -469,5 +476,18 @@ mod tests {
             ["application: a (message-lost) in 1"]
         );
         assert_eq!(found(&[]), ["application: (message-lost) in 1"]);
+    }
+
+    #[test]
+    fn a_permanent_error_does_not_get_the_advice_to_retry() {
+        let lost = |fault| failed(test(fault, "POST /a"), &[(Missing, "partner/a")]);
+        assert_eq!(
+            describe(
+                "receive, POST /a, ack",
+                &[lost(Rejected), lost(PermanentError)]
+            )
+            .len(),
+            2
+        );
     }
 }
