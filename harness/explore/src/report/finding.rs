@@ -37,6 +37,8 @@ pub struct Finding {
     pub differences: Vec<Difference>,
     /// The sentence that explains the shape with the names of the calls.
     pub(crate) cause: Option<String>,
+    /// The usual fix for the shape.
+    pub(crate) fix: Option<&'static str>,
     /// The place of the fault in the source code, if it is known.
     pub(crate) place: Option<Place>,
 }
@@ -210,7 +212,7 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
     let mut ranked: Vec<&Member<'_>> = group.iter().collect();
     ranked[1..].sort_by_key(|member| member.rank);
     let mut keys = Vec::new();
-    let mut differences = Vec::new();
+    let mut differences: Vec<Difference> = Vec::new();
     for Member { window, .. } in ranked {
         if !keys.contains(&window.key) {
             keys.push(window.key.clone());
@@ -240,7 +242,14 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
         Owner::TradeOff { .. } if group.iter().any(is_avoidable) => Owner::Application,
         owner => owner.clone(),
     };
+    let fix = lead.diagnosis.cause.map(|(shape, blamed)| {
+        let store = differences.first().map(|difference| difference.store_kind);
+        // Advice about requests does not fit an earlier write that only leads to them.
+        let fits = |store: &StoreKind| *store != StoreKind::Requests || blamed.kind.is_request();
+        wording::fix(shape, store.filter(fits))
+    });
     Finding {
+        fix,
         title: wording::title(flow, &lead.window),
         place: Place::of(flow, &lead.window),
         damage: keys,
@@ -489,5 +498,21 @@ mod tests {
             .len(),
             2
         );
+    }
+
+    #[test]
+    fn only_a_repeated_request_needs_an_idempotency_key() {
+        let plan = TestPlan {
+            flows: vec![flow("receive, insert a, POST /b, ack")],
+            ..TestPlan::default()
+        };
+        let advises_key = |call| {
+            let outcome = failed(after(Kill, call), &[(Duplicate, "partner/b")]);
+            findings(&plan, &[outcome])[0]
+                .fix
+                .unwrap()
+                .contains("idempotency key")
+        };
+        assert_eq!(["insert a", "POST /b"].map(advises_key), [false, true]);
     }
 }

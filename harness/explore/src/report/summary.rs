@@ -490,9 +490,7 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     facts.push(Fact::new("result", damage.join("\n")));
     match &finding.owner {
         Owner::Application => {
-            let store = finding.differences.first().map(|difference| difference.store_kind);
-            let fix = finding.shape.map(|shape| wording::fix(shape, store));
-            facts.extend(fix.map(|fix| Fact::new("fix", fix)));
+            facts.extend(finding.fix.map(|fix| Fact::new("fix", fix)));
         }
         Owner::Library { name, behavior, fix } => facts.extend([
             Fact::new("owner", format!("the library: {name} {behavior}")),
