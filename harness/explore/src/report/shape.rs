@@ -244,7 +244,13 @@ impl<'a, 'w> Suspects<'a, 'w> {
         if example.mark == Mark::Stuck {
             return None;
         }
-        if self.window.key.kind == Mark::Lost || difference.is_none() {
+        // A column that a job never got to fill looks wrong, but it is lost with the rest.
+        let has_not_begun = example.mark == Mark::Lost
+            && self
+                .done
+                .last()
+                .is_some_and(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge);
+        if self.window.key.kind == Mark::Lost || difference.is_none() || has_not_begun {
             return self.cause_of_loss();
         }
         let opening = *self.done.last()?;
