@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rehearsal_checker::check::CheckResult;
 use rehearsal_checker::history::{Conclusion, Entry, Event};
-use rehearsal_core::ids::{Incarnation, MessageName};
+use rehearsal_core::ids::{CallId, Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
     AnsweredCall, DependencyError, Environment, Housekeeping, LongWait, Passed, Plan, Reason,
@@ -18,7 +18,7 @@ use rehearsal_engine::rehearsal::{
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::compare::{REPLIES, State};
 use crate::judge::classify::{Rejection, is_refusal, is_retryable};
@@ -152,6 +152,7 @@ impl Context {
             is_repeating: Cell::new(false),
             refusals: RefCell::default(),
             calls: RefCell::default(),
+            hang: Notify::new(),
         })
     }
 }
@@ -188,6 +189,8 @@ pub(crate) struct Deployment {
     /// In a race: the status of each message that the system has refused.
     refusals: RefCell<BTreeMap<u32, u16>>,
     calls: RefCell<Calls>,
+    /// Tells the open submissions about [`Self::abandon`].
+    hang: Notify,
 }
 
 /// The record of a rehearsal that has ended.
@@ -409,6 +412,12 @@ impl Deployment {
         self.submit(1).await
     }
 
+    /// Lets time be skipped although a fault holds `call`, and a submission may be waiting for it.
+    pub(crate) fn abandon(&self, call: CallId) {
+        self.rehearsal.timekeeper().abandon(call);
+        self.hang.notify_waiters();
+    }
+
     /// Lets jobs overtake the submissions that are in progress.
     pub(crate) fn release_deliveries(&self) {
         self.withhold(BTreeSet::clear);
@@ -425,11 +434,23 @@ impl Deployment {
         let message = message(number);
         let mut deadline = None;
         // The client waits and retries in real time.
-        let _hold = self.rehearsal.timekeeper().time().hold();
+        let time = self.rehearsal.timekeeper().time();
+        let mut hold = time.hold();
         loop {
             self.open_submissions.update(|count| count + 1);
             self.withhold(|withholding| _ = withholding.insert(number));
-            let submission = self.rehearsal.client().submit(&message).await;
+            let client = self.rehearsal.client();
+            let mut submitting = std::pin::pin!(client.submit(&message));
+            let submission = tokio::select! {
+                submission = &mut submitting => submission,
+                () = self.hang.notified() => {
+                    // The request may be waiting for that call, whose timeout needs skipped time.
+                    drop(hold);
+                    let submission = submitting.await;
+                    hold = time.hold();
+                    submission
+                }
+            };
             self.withhold(|withholding| _ = withholding.remove(&number));
             self.open_submissions.update(|count| count - 1);
             self.disturb();

@@ -461,7 +461,7 @@ impl FaultPhase<'_> {
                 .iter()
                 .all(|call| call.id != hit.call)
         };
-        deployment.rehearsal().timekeeper().abandon(hit.call);
+        deployment.abandon(hit.call);
         let waited = async {
             if !deployment
                 .skip_until(MAX_CLIENT_TIMEOUT.max(limit), self.pace, || false)
