@@ -17,6 +17,9 @@ use rehearsal_run::Exit;
 
 use crate::cli::Console;
 
+/// A whole row can fill a screen, and the finding shows it later.
+const MAX_SUSPICION_LEN: usize = 120;
+
 pub(super) struct ProgressPrinter<'a> {
     manifest: &'a Manifest,
     sql: SqlDetail,
@@ -117,7 +120,10 @@ impl<'a> ProgressPrinter<'a> {
         let Some(difference) = new.filter(|_| self.accepted.is_none()) else {
             return String::new();
         };
-        let difference = difference.to_string().replace("\n ", ",");
+        let mut difference = difference.to_string().replace("\n ", ",");
+        if let Some((end, _)) = difference.char_indices().nth(MAX_SUSPICION_LEN) {
+            difference.replace_range(end.., "…");
+        }
         printable(&self.sql.format_text(&format!(
             "{:10}unconfirmed   {}: {difference}\n",
             "", suspicion.test
