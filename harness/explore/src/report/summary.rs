@@ -31,7 +31,6 @@ use crate::report::finding::{Finding, findings};
 use crate::report::gate::{GateResult, Status};
 use crate::report::place::Place;
 use crate::report::shape::Owner;
-use crate::report::wording;
 
 /// A shorter recovery says more about the machine than about the system's timers.
 const NOTABLE_RECOVERY: Duration = Duration::from_secs(30);
