@@ -147,7 +147,14 @@ fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     let difference = window.difference()?;
     let is_unavoidable = |outcome: &&Outcome| {
         let request = flow.repeatable_request(&outcome.test);
-        outcome.test.then.is_none() && request.is_some_and(|request| request.writes(difference))
+        // Accepting the repeat would leave the endless wait, so the test would still fail.
+        let lacks_timeout = outcome
+            .reasons
+            .iter()
+            .any(|reason| reason.id == ReasonId::NoTimeout);
+        !lacks_timeout
+            && outcome.test.then.is_none()
+            && request.is_some_and(|request| request.writes(difference))
     };
     let is_trade_off = difference.kind == DifferenceKind::Duplicate
         && window.key.kind == Mark::Duplicated
@@ -516,6 +523,7 @@ mod tests {
     use crate::judge::damage::windows;
     use crate::model::fault_kind::FaultKind::{Kill, Paused, Rejected, Restart};
     use crate::model::flow::UsedLibrary;
+    use crate::model::outcome::MarkReason;
 
     fn diagnose(flow: &Flow, outcome: Outcome) -> String {
         let outcomes = [outcome];
@@ -817,5 +825,34 @@ mod tests {
                 "{calls}"
             );
         }
+    }
+
+    #[test]
+    fn a_missing_timeout_is_not_a_trade_off() {
+        let mut outcome = failed(
+            test(FaultKind::Hang, "POST /a"),
+            &[(Duplicate, "partner/a")],
+        );
+        let calls = flow("receive, POST /a, ack");
+        let is_trade_off = |outcome: &Outcome| {
+            windows(&calls, std::slice::from_ref(outcome))
+                .iter()
+                .any(|window| trade_off(&calls, window).is_some())
+        };
+        assert!(is_trade_off(&outcome));
+        outcome
+            .reasons
+            .push(MarkReason::new(ReasonId::NoTimeout, ""));
+        assert!(!is_trade_off(&outcome));
+    }
+
+    #[test]
+    fn an_unfilled_column_of_a_lost_job_has_the_cause_of_the_loss() {
+        let mut outcome = failed(after(Kill, "ack"), &[(Missing, "z")]);
+        outcome.differences.push(status("a", ""));
+        assert_eq!(
+            diagnose(&flow("receive, ack, update a, insert z"), outcome),
+            "acknowledged-too-early ack (application)"
+        );
     }
 }
