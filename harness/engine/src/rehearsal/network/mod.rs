@@ -351,7 +351,7 @@ impl Redirects {
         if let Some(recorder) = &self.recorder {
             let record = recorder.for_go(process);
             hooks.on_write = Some(Arc::new(move |write| {
-                record(write.thread, write.ports, write.bytes)
+                record(write.thread, write.ports, write.bytes);
             }));
         }
         hooks
