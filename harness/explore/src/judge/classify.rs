@@ -310,7 +310,8 @@ impl Assessment {
                 | Rule::UnattributedWrite
                 | Rule::StepFailed => continue,
                 // A process may react to a fault by exiting. It is then restarted.
-                Rule::UnexpectedExit if has_fault => continue,
+                // A queue message may also vanish, if a sweeper does its work. The comparison tells.
+                Rule::UnexpectedExit | Rule::TotalMismatch if has_fault => continue,
                 Rule::MessageLost => Mark::Lost,
                 _ => Mark::WrongState,
             };
@@ -605,6 +606,10 @@ mod tests {
         assert_eq!(
             checked(&check(&[Rule::EarlyDelete]), true).0,
             Mark::Survived
+        );
+        assert_eq!(
+            [true, false].map(|has_fault| checked(&check(&[Rule::TotalMismatch]), has_fault).0),
+            [Mark::Survived, Mark::WrongState]
         );
         assert_eq!(
             checked(&check(&[Rule::UnexpectedExit]), true).0,
