@@ -849,6 +849,7 @@ mod tests {
     #[test]
     fn an_unfilled_column_of_a_lost_job_has_the_cause_of_the_loss() {
         let mut outcome = failed(after(Kill, "ack"), &[(Missing, "z")]);
+        outcome.mark = Mark::Lost;
         outcome.differences.push(status("a", ""));
         assert_eq!(
             diagnose(&flow("receive, ack, update a, insert z"), outcome),
