@@ -191,9 +191,7 @@ impl Recording {
                 continue;
             }
             let runs = result.map_err(|error| {
-                // A consumer that never gets ready keeps `explore` from starting too.
-                self.is_explorable &=
-                    self.tries_stages && !new.iter().any(|line| is_consumer(line));
+                self.is_explorable &= self.tries_stages;
                 self.keep_verified();
                 RecordError::Round(error)
             })?;
@@ -359,17 +357,6 @@ impl Recording {
             // Look for missing entries in every round, not just the first. On a slow machine, the
             // first round may time out before the system has made all its calls.
             let mut added = self.add_essentials(manifest, whole_runs);
-            // A consumer changes none of the calls, so this round can also give the stages. That
-            // saves a start of the system.
-            if !added.is_empty()
-                && added.iter().all(|line| is_consumer(line))
-                && runs.iter().all(|run| run.problems.is_empty())
-                && let Ok(with_consumers) = self.manifest()
-            {
-                self.added.extend(added);
-                self.extend(&with_consumers, whole_runs);
-                return Step::Again;
-            }
             if added.is_empty() && is_blocked {
                 return Step::Done;
             }
@@ -470,13 +457,6 @@ impl Recording {
         self.added.extend(added);
         Step::Again
     }
-}
-
-/// Returns whether an addition, which is written as `path: value`, declares a consumer.
-fn is_consumer(addition: &str) -> bool {
-    addition
-        .split_once(": ")
-        .is_some_and(|(path, _)| path.ends_with(".consumes"))
 }
 
 /// Returns the run for one round of the recording `recording`.
@@ -672,18 +652,5 @@ async fn wait_for_a_worker(rehearsal: &Rehearsal, earlier: usize) {
             return;
         }
         rehearsal.timekeeper().pass(Duration::from_secs(1)).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_path_of_an_addition_shows_a_consumer() {
-        assert!(is_consumer("processes.worker.consumes: redis"));
-        assert!(!is_consumer(
-            "stages: paid: { statement: shop.consumes: 1 }"
-        ));
     }
 }
