@@ -1,6 +1,6 @@
 //! Turns everything that one rehearsal showed into a [`Mark`] and its reasons.
 
-use rehearsal_checker::check::{CheckResult, FindingKind, Rule};
+use rehearsal_checker::check::{CheckResult, FindingKind, QUEUE_MESSAGES, Rule};
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{ProcessError, Reason, RehearsalError, RejectionCause};
 use rehearsal_manifest::Manifest;
@@ -310,8 +310,13 @@ impl Assessment {
                 | Rule::UnattributedWrite
                 | Rule::StepFailed => continue,
                 // A process may react to a fault by exiting. It is then restarted.
-                // A queue message may also vanish, if a sweeper does its work. The comparison tells.
-                Rule::UnexpectedExit | Rule::TotalMismatch if has_fault => continue,
+                Rule::UnexpectedExit if has_fault => continue,
+                // A queue message may vanish if a sweeper does its work, which the comparison shows.
+                Rule::TotalMismatch
+                    if has_fault && violation.text.starts_with(&format!("`{QUEUE_MESSAGES}`")) =>
+                {
+                    continue;
+                }
                 Rule::MessageLost => Mark::Lost,
                 _ => Mark::WrongState,
             };
@@ -607,10 +612,15 @@ mod tests {
             checked(&check(&[Rule::EarlyDelete]), true).0,
             Mark::Survived
         );
-        assert_eq!(
-            [true, false].map(|has_fault| checked(&check(&[Rule::TotalMismatch]), has_fault).0),
-            [Mark::Survived, Mark::WrongState]
-        );
+        for (total, has_fault, mark) in [
+            (QUEUE_MESSAGES, true, Mark::Survived),
+            (QUEUE_MESSAGES, false, Mark::WrongState),
+            ("orders", true, Mark::WrongState),
+        ] {
+            let mut mismatch = check(&[Rule::TotalMismatch]);
+            mismatch.violations[0].text = format!("`{total}`: the harness observed 1");
+            assert_eq!(checked(&mismatch, has_fault).0, mark, "{total}");
+        }
         assert_eq!(
             checked(&check(&[Rule::UnexpectedExit]), true).0,
             Mark::Survived
