@@ -1,7 +1,8 @@
 //! Starts Python and Ruby processes as copies of one that has already done its imports.
 //!
 //! A *scout* runs the command without any network. Whenever it has nothing open that copies could not
-//! share, it leaves a *candidate* behind. At its first connection it exits, and the last candidate
+//! share, it leaves a *candidate* behind. At its first connection or use of the scratch directory
+//! it exits, and the last candidate
 //! becomes the *snapshot*. `snapshot.c` in the `preload` crate is the other side.
 //!
 //! | Sender | Message |
@@ -32,6 +33,8 @@ use crate::child::{Child, ProcessSpec, StartError};
 use crate::variables::Variables;
 
 const INTERPRETERS: [&str; 2] = ["python", "ruby"];
+/// The variable that tells a scout the path of the scratch directory.
+pub const SCRATCH_VARIABLE: &str = "REHEARSE_SCOUT_AVOIDS";
 const CLOCK: &str = "REHEARSE_CLOCK";
 /// The variables with this prefix are the harness's own, and differ for each process.
 const OWN_PREFIX: &str = "REHEARSE_";
@@ -47,6 +50,8 @@ type Key = (String, PathBuf, Vec<OsString>, Variables);
 pub struct Snapshots {
     registry: Registry,
     all: Mutex<BTreeMap<Key, Arc<OnceLock<Option<Snapshot>>>>>,
+    /// The labels of scratch directories that no rehearsal uses now.
+    free_labels: Mutex<Vec<String>>,
 }
 
 impl Snapshots {
@@ -54,7 +59,25 @@ impl Snapshots {
         Self {
             registry,
             all: Mutex::default(),
+            free_labels: Mutex::default(),
         }
+    }
+
+    /// Takes the label of an earlier rehearsal's scratch directory. A snapshot remembers that
+    /// directory's path, so it serves only the rehearsals that get the same one.
+    pub fn take_label(&self) -> Option<String> {
+        self.free_labels
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .pop()
+    }
+
+    /// Offers the label of a removed scratch directory to later rehearsals.
+    pub fn return_label(&self, label: String) {
+        self.free_labels
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(label);
     }
 
     fn entry(&self, key: Key) -> Arc<OnceLock<Option<Snapshot>>> {

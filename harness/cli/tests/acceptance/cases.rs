@@ -249,6 +249,7 @@ cases! {
     scheduled_command,
     lease_outlives_long_steps,
     name_drawn_at_startup,
+    scratch_read_at_startup,
     request_with_timeout,
     retry_waits_in_memory,
     streaq_polls_often,

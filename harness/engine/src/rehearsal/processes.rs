@@ -36,7 +36,7 @@ use rehearsal_process::ProcessSpec;
 use rehearsal_process::readiness;
 use rehearsal_process::readiness::Cause;
 use rehearsal_process::readiness::Condition;
-use rehearsal_process::snapshot::Snapshots;
+use rehearsal_process::snapshot::{SCRATCH_VARIABLE, Snapshots};
 use rehearsal_process::sockets;
 use rehearsal_process::{Driver, Placement};
 use rehearsal_proxy::dependency::Expiry;
@@ -778,7 +778,13 @@ impl Processes {
         coordinator.processes().register(&incarnation, &wiring.gate);
         let may_fork = placement.is_host() && can_be_copied(process);
         let started = match self.0.snapshots.as_ref().filter(|_| may_fork) {
-            Some(snapshots) => snapshots.start(spec).await,
+            Some(snapshots) => {
+                if let Some(scratch) = &self.0.dependencies.scratch {
+                    spec.environment
+                        .insert(SCRATCH_VARIABLE.into(), scratch.path().into());
+                }
+                snapshots.start(spec).await
+            }
             None => placement.start(spec, &container_settings).await,
         };
         let child = match started {
@@ -1010,8 +1016,12 @@ impl Processes {
 /// Returns whether a copy of a snapshot can stand in for a fresh start of `process`.
 fn can_be_copied(process: &Process) -> bool {
     // The other placeholders, such as addresses, have a new value at each start.
-    let is_constant =
-        |name: &str| matches!(name.split('.').next(), Some("root" | "env" | "setting"));
+    let is_constant = |name: &str| {
+        matches!(
+            name.split('.').next(),
+            Some("root" | "env" | "setting" | "scratch")
+        )
+    };
     // A copy does not repeat what was printed before its snapshot.
     process.command.placeholders().all(is_constant) && !matches!(process.ready, Ready::Output(_))
 }

@@ -5,10 +5,12 @@ use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use nix::fcntl::OFlag;
 use rehearsal_core::state::{Record, Store, StoreKind, digest, text};
 use rehearsal_process::Registry;
+use rehearsal_process::snapshot::Snapshots;
 
 /// The name of the placeholder and of the store.
 pub(super) const NAME: &str = "scratch";
@@ -21,17 +23,26 @@ pub(super) struct Scratch {
     parent: PathBuf,
     /// Writable by every user, because a container can run as any user.
     path: PathBuf,
+    /// The directory's label, and the snapshots that get it back after the removal.
+    loan: Option<(String, Arc<Snapshots>)>,
 }
 
 impl Scratch {
-    pub(super) fn create(registry: &Registry) -> io::Result<Self> {
-        let label = &uuid::Uuid::new_v4().simple().to_string()[..12];
-        let parent = registry.create_directory(&std::path::absolute(registry.directory())?, label);
+    /// Creates an empty directory, if possible at a path for which `snapshots` has snapshots.
+    pub(super) fn create(
+        registry: &Registry,
+        snapshots: Option<Arc<Snapshots>>,
+    ) -> io::Result<Self> {
+        let label = snapshots.as_deref().and_then(Snapshots::take_label);
+        let label =
+            label.unwrap_or_else(|| uuid::Uuid::new_v4().simple().to_string()[..12].to_owned());
+        let parent = registry.create_directory(&std::path::absolute(registry.directory())?, &label);
         let parent = parent.map_err(io::Error::other)?;
         let path = parent.join(NAME);
         fs::create_dir(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o777))?;
-        Ok(Self { parent, path })
+        let loan = snapshots.map(|snapshots| (label, snapshots));
+        Ok(Self { parent, path, loan })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -54,6 +65,17 @@ impl Scratch {
             Ok(Store::new(StoreKind::Files, NAME.to_owned(), records))
         });
         reading.await?
+    }
+}
+
+impl Drop for Scratch {
+    // Only now is it certain that this rehearsal will not read or remove the next one's files.
+    fn drop(&mut self) {
+        if let Some((label, snapshots)) = self.loan.take()
+            && !self.parent.exists()
+        {
+            snapshots.return_label(label);
+        }
     }
 }
 

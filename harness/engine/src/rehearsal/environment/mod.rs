@@ -352,7 +352,8 @@ impl Environment {
         stubs: BTreeMap<DependencyName, Arc<Stub>>,
         requests: ExternalRequests,
     ) -> Result<Dependencies, EnvironmentError> {
-        let scratch = (self.manifest.uses_scratch).then(|| Scratch::create(self.registry()));
+        let scratch = (self.manifest.uses_scratch)
+            .then(|| Scratch::create(self.registry(), plan.snapshots()));
         let scratch = scratch.transpose().map_err(EnvironmentError::Scratch)?;
         if let Some(directory) = &scratch {
             settings.insert(scratch::NAME.to_owned(), directory.placeholder_value());
