@@ -25,6 +25,8 @@ use super::{addresses, edits, explorable, presets, queues, tables, tracebacks};
 
 /// A process often exits at the first address that it cannot use, so each one can take a round.
 const MAX_ROUNDS: u32 = 16;
+/// One round shows the library, one its consumers, and one checks the result.
+const USUAL_ROUNDS: u32 = 3;
 /// How long to wait for a process that keeps the CPU busy.
 const MAX_BUSY: Duration = Duration::from_secs(20);
 /// Most libraries poll a table every one to five seconds, and `MediaWiki` every fifteen. A longer wait
@@ -370,6 +372,9 @@ impl Recording {
                 self.added.extend(added);
                 return Step::Again;
             }
+            if self.leaves_stages_out(manifest) {
+                return Step::Done;
+            }
             let first = !std::mem::replace(&mut self.is_complete, true);
             let has_failure = runs.iter().any(|run| !run.problems.is_empty());
             if first && has_failure && self.has_reduced_timeout(manifest) {
@@ -392,6 +397,16 @@ impl Recording {
             self.without_terminal = Some(before);
         }
         Step::Again
+    }
+
+    /// Returns whether to stop at a manifest that serves `explore`. A preset tells when a job is
+    /// finished, so stages would only serve scenarios, and a later recording can add them.
+    fn leaves_stages_out(&self, manifest: &Manifest) -> bool {
+        let has_preset = manifest
+            .dependencies
+            .values()
+            .any(|dependency| dependency.preset.is_some());
+        has_preset && self.is_explorable && self.rounds >= USUAL_ROUNDS
     }
 
     /// Declares a table as a queue, or takes that back if the system has not passed with it. Returns

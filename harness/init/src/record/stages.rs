@@ -254,7 +254,12 @@ fn candidate_for_call(
                 format!(", key: {key}")
             });
             let call = format!("{{ dependency: {dependency}, command: {name}{key_field} }}");
-            Some(new_candidate(call, command.clone(), None))
+            // A script can have a dozen keys, and the pattern has only the first.
+            Some(new_candidate(
+                call,
+                format!("{name} {}", key.unwrap_or_default()),
+                None,
+            ))
         }
     }
 }
