@@ -11,7 +11,8 @@ dependencies:
     recovery: 5s
   mail: { protocol: smtp, provide: stub, address: 25 }
 prepare:
-  - command: [sh, -c, ftcli db upgrade && ftcli users create ada --email ada@example.org --password gallery-only]
+  # A user can request one export a day, so each message has its own.
+  - command: [sh, -c, "ftcli db upgrade && seq 5 | xargs -IN ftcli users create userN --email mN@example.org --password gallery-only"]
     environment: &base
       PYTHONPATH: .
       APP_SETTINGS: settings.Config
@@ -30,7 +31,7 @@ processes:
     consumes: redis
     ready_within: 1m
 messages:
-  submit: { command: "python3 request_export.py http://localhost:8000 ada@example.org" }
+  submit: { command: "python3 request_export.py http://localhost:8000 ${message.name}@example.org" }
 limits: { step: 3m, scenario: 6m }
 # An archive contains timestamps, so compare only its existence.
 explore: { ignore: ["scratch/uploads/exports/*/*.zip.line"] }

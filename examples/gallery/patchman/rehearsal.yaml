@@ -3,6 +3,7 @@ name: patchman
 dependencies:
   database: { protocol: postgres, provide: embedded, address: 5432 }
   redis: { protocol: redis, provide: embedded, address: 6379, uses: celery }
+  mail: { protocol: smtp, provide: stub, address: 25 }
 prepare:
   - command: [sh, -c, django-admin migrate && django-admin shell < seed.py]
     environment: &all { PYTHONPATH: ., DJANGO_SETTINGS_MODULE: settings }
