@@ -377,19 +377,28 @@ impl RedisService {
                 let (waiting, pending) = self.group_counts(key, group.as_bytes()).await?;
                 Ok((waiting, pending, 0))
             }
-            KeyKind::Sorted { .. } if let Some(start) = &queue.recurring => {
-                let members = self.read_texts(&[b"ZRANGE", key, b"0", b"-1"]).await?;
-                let recurring = members
-                    .iter()
-                    .map(|member| i64::from(member.starts_with(start.as_bytes())))
-                    .sum();
-                Ok((
-                    i64::try_from(members.len()).unwrap_or(i64::MAX) - recurring,
-                    in_flight,
-                    recurring,
-                ))
+            KeyKind::Sorted { .. } => {
+                let members = self
+                    .read_texts(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"])
+                    .await?;
+                let mut visible = 0;
+                let mut delayed = 0;
+                for pair in members.chunks_exact(2) {
+                    let recurs = queue
+                        .recurring
+                        .as_ref()
+                        .is_some_and(|start| pair[0].starts_with(start.as_bytes()));
+                    let is_later = number(&pair[1]).is_some_and(|score| {
+                        self.view.with_undeclared(|keys| keys.is_far_ahead(score))
+                    });
+                    if recurs || is_later {
+                        delayed += 1;
+                    } else {
+                        visible += 1;
+                    }
+                }
+                Ok((visible, in_flight, delayed))
             }
-            KeyKind::Sorted { .. } => Ok((self.count(&[b"ZCARD", key]).await?, in_flight, 0)),
         }
     }
 

@@ -92,6 +92,13 @@ impl UndeclaredKeys {
         self.schedules.insert(key.clone());
         Some(seconds)
     }
+
+    /// Returns whether `score` is a time for which a rehearsal should not simply wait. A job that is
+    /// due sooner is usually a retry, and counts as pending work.
+    pub(crate) fn is_far_ahead(&self, score: f64) -> bool {
+        const SOON_SECONDS: i64 = 30;
+        seconds_until(score, &self.time) > Some(SOON_SECONDS)
+    }
 }
 
 /// Reads a score as a Unix time in seconds, milliseconds, microseconds or nanoseconds. Returns the
@@ -99,7 +106,8 @@ impl UndeclaredKeys {
 fn seconds_until(score: f64, time: &Time) -> Option<i64> {
     const YEAR: f64 = 365.0 * 86_400.0;
     let now = time.wall_time().duration_since(UNIX_EPOCH).ok()?;
-    let offsets = [1.0, 1e3, 1e6, 1e9].map(|unit| score / unit - now.as_secs_f64());
+    // Bull and BullMQ add twelve bits to the milliseconds, which order the jobs of one moment.
+    let offsets = [1.0, 1e3, 1e6, 4096e3, 1e9].map(|unit| score / unit - now.as_secs_f64());
     let offset = offsets.into_iter().find(|offset| offset.abs() < YEAR)?;
     #[expect(
         clippy::cast_possible_truncation,
@@ -149,5 +157,15 @@ mod tests {
             keys.record_command(&Command::new(&words), |key| key == b"jobs");
         }
         assert_eq!(keys.lists(), ["doing", "retry"]);
+    }
+
+    #[test]
+    fn a_job_is_far_ahead_in_any_unit() {
+        let keys = UndeclaredKeys::default();
+        for unit in [1.0, 1e3, 4096e3] {
+            assert!(keys.is_far_ahead((now() + 3600.0) * unit));
+            assert!(!keys.is_far_ahead((now() + 5.0) * unit));
+        }
+        assert!(!keys.is_far_ahead(7.0));
     }
 }
