@@ -238,6 +238,20 @@ impl FlowCall {
 /// Passes the names of delivered jobs on to the calls that enqueue and finish them.
 fn name_jobs(mut calls: Vec<FlowCall>) -> Vec<FlowCall> {
     for index in 0..calls.len() {
+        // A queue of IDs shows the name only in the call that loads the job.
+        if !calls[index].kind.is_delivery()
+            && let Some(name) = calls[index].job.take()
+        {
+            let process = calls[index].process.clone();
+            let mut earlier = calls[..index].iter_mut();
+            if let Some(delivery) =
+                earlier.rfind(|call| call.process == process && call.kind.is_delivery())
+            {
+                delivery.job = Some(name);
+            }
+        }
+    }
+    for index in 0..calls.len() {
         let (earlier, later) = calls.split_at(index);
         let call = &calls[index];
         let candidates = match call.kind {
@@ -368,6 +382,14 @@ impl Flow {
         purposes
             .next()
             .filter(|first| purposes.all(|other| other == *first))?
+    }
+
+    /// Returns the names of the jobs that run.
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &String> {
+        self.calls
+            .iter()
+            .filter(|call| call.kind.is_delivery())
+            .filter_map(|call| call.job.as_ref())
     }
 
     pub(crate) fn has_sources(&self) -> bool {

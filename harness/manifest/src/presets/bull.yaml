@@ -19,7 +19,7 @@ redis:
   bookkeeping: ["bull:{queue}:*"]
   # BullMQ has the same prefix, but no key `meta-paused`.
   signs: [":meta-paused bull:"]
-  # There is no `job_name`, because an idle worker takes a job with `BRPOPLPUSH` and gets only its ID.
+  job_name: '(?m)^name\n(.+)$'
 
   # A lock lasts 30 seconds, and workers look for unlocked jobs every 30 seconds.
   recovery: 60s

@@ -3,6 +3,7 @@ commands: [celery]
 queue_arguments: [-Q, --queues]
 default_queue: celery
 redis:
+  job_name: &name '"task": ?"([^"]+)"'
   queues:
     "{queue}": { list: "{queue}", processing: unacked }
   bookkeeping: [_kombu.*, unacked_index, unacked_mutex]
@@ -19,11 +20,13 @@ redis:
       behavior: pops a task from Redis before it records the task as unacknowledged
       fix: no setting closes this short window; use RabbitMQ or SQS as the broker
 amqp:
+  job_name: *name
   queues:
     "{queue}": {}
   signs: [" celery"]
   windows: [*early-ack]
 sqs:
+  job_name: *name
   queues:
     "{queue}": {}
   windows: [*early-ack]

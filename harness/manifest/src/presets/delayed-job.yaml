@@ -3,6 +3,7 @@ commands: ["jobs:work", delayed_job]
 queue_arguments: [--queue, --queues]
 default_queue: jobs
 postgres:
+  job_name: &name '(?s)(?:^.*job_class: |!ruby/(?:object|struct):)([\w:]+)'
   queues:
     "{queue}":
       table: delayed_jobs
@@ -15,6 +16,7 @@ postgres:
     failed: { table: delayed_jobs, waiting: failed_at is not null }
   signs: [delayed_jobs]
 mysql:
+  job_name: *name
   queues:
     "{queue}":
       table: delayed_jobs

@@ -3,6 +3,7 @@ commands: [dramatiq]
 queue_arguments: [-Q..., --queues...]
 default_queue: default
 redis:
+  job_name: &name '"actor_name": ?"([^"]+)"'
   queues:
     "{queue}": { list: "dramatiq:{queue}", processing: "dramatiq:__acks__.*.{queue}", dead_letter: "{queue}-dead" }
     "{queue}-delayed": { list: "dramatiq:{queue}.DQ", processing: "dramatiq:__acks__.*.{queue}.DQ" }
@@ -11,11 +12,13 @@ redis:
   signs: ["EVAL dramatiq"]
   recovery: 1h
 amqp:
+  job_name: *name
   queues:
     "{queue}": { dead_letter: "{queue}-dead" }
     "{queue}-delayed": { name: "{queue}.DQ" }
     "{queue}-dead": { name: "{queue}.XQ" }
   signs: [.DQ, -delayed]
 sqs:
+  job_name: *name
   queues:
     "{queue}": {}

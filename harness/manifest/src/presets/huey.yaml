@@ -3,6 +3,8 @@ library: huey
 commands: [huey_consumer, huey_consumer.py, run_huey]
 default_queue: huey
 redis:
+  # A job is a pickled tuple, in which the name follows the ID.
+  job_name: '(?s)\$[0-9a-f-]{36}\x{FFFD}{2}.([\w.]+)'
   queues:
     "{queue}": { list: "huey.redis.{queue}" }
   signs: [" huey."]

@@ -4,6 +4,7 @@ commands: ["queue:work", "queue:listen", artisan horizon]
 queue_arguments: [--queue]
 default_queue: default
 redis:
+  job_name: &name '"displayName\\?":\\?"([^"]*\w)'
   queues:
     "{queue}": { list: "queues:{queue}", processing: "queues:{queue}:reserved" }
     "{queue}-delayed": { sorted_set: "queues:{queue}:delayed" }
@@ -11,6 +12,7 @@ redis:
   signs: ["queues:"]
   recovery: 90s
 postgres:
+  job_name: *name
   queues:
     "{queue}":
       table: jobs
@@ -22,6 +24,7 @@ postgres:
   signs: [reserved_at]
   recovery: 90s
 mysql:
+  job_name: *name
   queues:
     "{queue}":
       table: jobs
@@ -33,5 +36,6 @@ mysql:
   signs: [reserved_at]
   recovery: 90s
 sqs:
+  job_name: *name
   queues:
     "{queue}": {}

@@ -347,11 +347,10 @@ impl Library {
         &self.transport.windows
     }
 
-    /// Returns the name of a job, given its message and a function for the reply that delivers it.
-    pub fn job_name(&self, message: &str, reply: impl FnOnce() -> String) -> Option<String> {
+    /// Returns the name of a job, from the first of `texts` that has one.
+    pub fn job_name(&self, mut texts: impl Iterator<Item = String>) -> Option<String> {
         let pattern = self.transport.job_name.as_ref()?;
-        let find = |text: &str| Some(pattern.captures(text)?.get(1)?.as_str().to_owned());
-        find(message).or_else(|| find(&reply()))
+        texts.find_map(|text| Some(pattern.captures(&text)?.get(1)?.as_str().to_owned()))
     }
 
     /// Returns whether the only queue is the library's default queue.

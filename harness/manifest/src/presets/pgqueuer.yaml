@@ -3,6 +3,7 @@ library: PgQueuer
 commands: [pgq run]
 default_queue: jobs
 postgres:
+  job_name: '"entrypoint": ?"([^"]+)"'
   queues:
     "{queue}":
       table: pgqueuer

@@ -4,6 +4,7 @@ commands: [procrastinate]
 queue_arguments: [-q, --queues]
 default_queue: jobs
 postgres:
+  job_name: '"task_name": ?"([^"]+)"'
   queues:
     "{queue}":
       table: procrastinate_jobs

@@ -4,6 +4,8 @@ commands: [rq worker, rqworker]
 queue_arguments: ["..."]
 default_queue: default
 redis:
+  # The queue has only IDs. The worker then reads the hash of the job.
+  job_name: '(?m)^description\n([\w.]+)\('
   queues:
     "{queue}": { list: "rq:queue:{queue}", processing: ["rq:queue:{queue}:intermediate", "rq:wip:{queue}"] }
   bookkeeping: ["rq:worker:*", "rq:workers*", "rq:queues", "rq:clean_registries:*", "rq:execution*", "rq:scheduler*"]

@@ -5,6 +5,8 @@ commands: [sidekiq]
 queue_arguments: [-q, --queue]
 default_queue: default
 redis:
+  # Active Job has one class for all jobs, and names the real one in `wrapped`.
+  job_name: '(?:^.*"wrapped"|"class"):"([^"]+)"'
   queues:
     "{queue}": { list: "queue:{queue}", dead_letter: dead }
     dead: { sorted_set: dead }

@@ -3,6 +3,7 @@ library: taskiq
 commands: [taskiq worker]
 default_queue: taskiq
 redis:
+  job_name: '"task_name": ?"([^"]+)"'
   queues:
     "{queue}": { stream: "{queue}", group: taskiq }
   signs: [XREADGROUP taskiq, "autoclaim:taskiq:"]

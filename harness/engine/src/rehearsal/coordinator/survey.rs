@@ -8,6 +8,7 @@ use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use regex::Regex;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, FaultId, Incarnation};
@@ -203,9 +204,10 @@ impl Survey {
                 .origins
                 .as_ref()
                 .and_then(|origins| origins.get(&call.connection));
+            let may_load_job = has_unnamed_job(&entries.answered, &surveyed.incarnation);
             entries.answered.push(AnsweredCall {
                 call: surveyed,
-                job: job_name(manifest, call, reply, &effects),
+                job: job_name(manifest, (call, reply), &effects, may_load_job),
                 is_from_child: origin == Some(&true),
                 is_awaited,
                 answered: self.shared.time().now(),
@@ -356,7 +358,7 @@ pub struct AnsweredCall {
     pub received: usize,
     /// The number of queue messages that the call deleted or released.
     pub settled: usize,
-    /// The name of the first job that the call received, if a preset can tell.
+    /// The name of the first job that the call received or loaded, if a preset can tell.
     pub job: Option<String>,
 }
 
@@ -371,21 +373,54 @@ pub struct Hit {
     pub at: Instant,
 }
 
+/// Returns whether `process` has just received a job whose message has no name. Some queues hold only
+/// IDs, and the worker then loads the job with another call.
+fn has_unnamed_job(answered: &[AnsweredCall], process: &Incarnation) -> bool {
+    // A library loads a job at once, and later replies belong to the application.
+    const MAX_DISTANCE: usize = 8;
+    let recent = answered.iter().rev().take(MAX_DISTANCE);
+    let own = recent.filter(|earlier| earlier.call.incarnation == *process);
+    own.take_while(|earlier| earlier.job.is_none())
+        .any(|earlier| earlier.received > 0)
+}
+
 fn job_name(
     manifest: &Manifest,
-    call: &Call,
-    reply: &Reply,
+    (call, reply): (&Call, &Reply),
     effects: &[ConfirmedEffect],
+    may_load_job: bool,
 ) -> Option<String> {
-    let message = effects.iter().find_map(|effect| match effect {
-        ConfirmedEffect::Delivered(message, _) => Some(message),
-        _ => None,
-    })?;
     let library = manifest.dependencies.get(&call.dependency)?.library()?;
-    let response = reply.response()?;
-    library.job_name(&message.content.body, || {
-        String::from_utf8_lossy(&response.content()).into_owned()
-    })
+    let message = effects.iter().find_map(|effect| match effect {
+        ConfirmedEffect::Delivered(message, _) => Some(&message.content),
+        _ => None,
+    });
+    let response = reply
+        .response()
+        .filter(|_| message.is_some() || may_load_job)?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let mut texts = Vec::new();
+    if let Some(message) = message {
+        // In this form, one pattern serves a library on brokers with and without headers.
+        texts.extend(
+            message
+                .attributes
+                .iter()
+                .map(|header| format!("{:?}: {:?}", header.name, text(&header.value))),
+        );
+        texts.push(message.body.clone());
+        // Most libraries encode their messages for SQS.
+        texts.extend(
+            BASE64_STANDARD
+                .decode(&message.body)
+                .map(|body| text(&body)),
+        );
+    }
+    library.job_name(
+        texts
+            .into_iter()
+            .chain(std::iter::once_with(|| text(&response.content()))),
+    )
 }
 
 /// See [`SurveyedCall::values`].
