@@ -21,6 +21,7 @@ pub mod message_filter;
 pub mod normalized;
 pub mod private_dir;
 pub mod redact;
+pub mod rows;
 pub mod secret;
 pub mod sql;
 pub mod stack_trace;

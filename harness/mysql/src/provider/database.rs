@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::rows::{LoadError, Shift, Tables};
 use rehearsal_core::sql::MySqlDialect;
 use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sql::SqlConfig;
@@ -51,6 +52,8 @@ pub(super) struct Database {
     /// For snapshots and the manifest's queries.
     pool: Pool,
     start: Snapshot,
+    /// Replaces `start` once the rows of a sample have been loaded.
+    loaded: OnceLock<Snapshot>,
     shared: Shared,
     /// The amount by which the counters of the prepared tables were advanced, and those tables.
     advanced: OnceLock<(i64, Vec<String>)>,
@@ -111,6 +114,7 @@ impl Database {
             has_own_server: !request.shared,
             pool,
             start,
+            loaded: OnceLock::new(),
             shared,
             advanced: OnceLock::new(),
         })
@@ -197,7 +201,7 @@ impl Lease for Database {
             let now = snapshot(&self.pool, &self.name, self.has_own_server).await;
             Ok(now
                 .map_err(|error| error.to_string())?
-                .changes_since(&self.start))
+                .changes_since(self.loaded.get().unwrap_or(&self.start)))
         })
     }
 
@@ -256,6 +260,28 @@ impl SqlDatabase for Database {
                 .iter()
                 .map(|row| to_json(&outcome.columns, text_row(row)));
             Ok(rows.map(|row| Value::from(row).to_string()).collect())
+        })
+    }
+
+    fn dump(&self) -> BoxFuture<'_, Result<Tables, String>> {
+        Box::pin(async {
+            super::rows::dump(&self.pool)
+                .await
+                .map_err(|error| error.to_string())
+        })
+    }
+
+    fn load<'a>(
+        &'a self,
+        tables: &'a Tables,
+        shift: Shift,
+    ) -> BoxFuture<'a, Result<(), LoadError>> {
+        Box::pin(async move {
+            super::rows::load(&self.pool, tables, shift).await?;
+            let loaded = snapshot(&self.pool, &self.name, self.has_own_server).await;
+            let loaded = loaded.map_err(|error| LoadError::Failed(error.to_string()))?;
+            self.loaded.get_or_init(|| loaded);
+            Ok(())
         })
     }
 

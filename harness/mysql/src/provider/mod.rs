@@ -7,6 +7,7 @@
 mod catalog;
 mod database;
 mod queue_tables;
+mod rows;
 mod server;
 mod state;
 mod template;

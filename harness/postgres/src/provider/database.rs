@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::rows::{LoadError, Shift, Tables};
 use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_process::Logs;
@@ -291,6 +292,28 @@ impl SqlDatabase for Database {
         job: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>> {
         Box::pin(self.query_strings(wrap_as_json(query).1, job))
+    }
+
+    fn dump(&self) -> BoxFuture<'_, Result<Tables, String>> {
+        Box::pin(async {
+            super::rows::dump(&self.pool)
+                .await
+                .map_err(|error| describe_error(&error))
+        })
+    }
+
+    fn load<'a>(
+        &'a self,
+        tables: &'a Tables,
+        shift: Shift,
+    ) -> BoxFuture<'a, Result<(), LoadError>> {
+        Box::pin(async move {
+            super::rows::load(&self.pool, tables, shift).await?;
+            self.state
+                .rebase()
+                .await
+                .map_err(|error| LoadError::Failed(describe_error(&error)))
+        })
     }
 
     fn has_lock_waits(&self) -> BoxFuture<'_, Result<bool, QueryFailure>> {

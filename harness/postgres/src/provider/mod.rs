@@ -21,6 +21,7 @@ mod fetch;
 mod installation;
 mod queries;
 mod queue_tables;
+mod rows;
 mod search;
 mod server;
 mod settings;

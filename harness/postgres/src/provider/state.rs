@@ -480,6 +480,8 @@ pub(super) struct StateReader {
     session: Mutex<Option<Session>>,
     /// The counters after the harness has advanced the sequences.
     advanced: OnceLock<Counters>,
+    /// Replaces `baseline` once the rows of a sample have been loaded.
+    own_baseline: OnceLock<Baseline>,
 }
 
 impl StateReader {
@@ -489,7 +491,22 @@ impl StateReader {
             baseline,
             session: Mutex::default(),
             advanced: OnceLock::new(),
+            own_baseline: OnceLock::new(),
         }
+    }
+
+    /// Makes later snapshots report the changes since now, and not those since the template.
+    pub(super) async fn rebase(&self) -> sqlx::Result<()> {
+        let baseline = Baseline::read(self.options.clone()).await?;
+        // Unlike a template, this database will change, so no page can be read later.
+        let all: Vec<_> = baseline
+            .relations
+            .iter()
+            .map(|prepared| (prepared, prepared.relation.all_pages()))
+            .collect();
+        baseline.load(&all).await?;
+        self.own_baseline.get_or_init(|| baseline);
+        Ok(())
     }
 
     /// Makes later snapshots count the use of sequences from their current values.
@@ -514,13 +531,14 @@ impl StateReader {
     }
 
     async fn try_read(&self) -> sqlx::Result<Vec<Store>> {
+        let baseline = self.own_baseline.get().unwrap_or(&self.baseline);
         let idle = self.session().take();
         let mut session = match idle {
             Some(session) => session,
-            None => Session::open(&self.options, &self.baseline).await?,
+            None => Session::open(&self.options, baseline).await?,
         };
-        let start = self.advanced.get().unwrap_or(&self.baseline.counters);
-        let stores = session.snapshot(&self.baseline, start).await?;
+        let start = self.advanced.get().unwrap_or(&baseline.counters);
+        let stores = session.snapshot(baseline, start).await?;
         *self.session() = Some(session);
         Ok(stores)
     }

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use futures::future::BoxFuture;
 use rehearsal_clock::Obstacle;
 use rehearsal_core::ids::{CallId, DependencyName};
+use rehearsal_core::rows::{LoadError, Shift, Tables};
 use rehearsal_core::state::Store;
 
 use super::runtime::ProtocolRuntime;
@@ -138,6 +139,20 @@ pub trait Queues: Send + Sync {
         self.put(queue, body)
     }
 
+    /// Sets a field of a hash beside the queues. A library that enqueues only IDs keeps its jobs there.
+    fn set_field<'a>(
+        &'a self,
+        _key: &'a str,
+        _field: &'a str,
+        _value: &'a [u8],
+    ) -> BoxFuture<'a, Result<(), QueueFailure>> {
+        Box::pin(async {
+            Err(QueueFailure::during("storing a job")(
+                "only Redis has hashes",
+            ))
+        })
+    }
+
     /// Returns the copies that the server routed to other queues after a `put`. Each entry holds
     /// the queue's name on the server and the copy's message ID.
     fn fanned_out_messages(&self, _queue: &str, _message_id: &str) -> Vec<(String, String)> {
@@ -255,6 +270,14 @@ pub trait SqlDatabase: Send + Sync {
         query: &'a str,
         job: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>>;
+
+    /// Reads all rows.
+    fn dump(&self) -> BoxFuture<'_, Result<Tables, String>>;
+
+    /// Replaces the rows of `tables`, before any process has started. [`Lease::state`] then reports the
+    /// changes since this call.
+    fn load<'a>(&'a self, tables: &'a Tables, shift: Shift)
+    -> BoxFuture<'a, Result<(), LoadError>>;
 
     /// Returns whether a session of this database waits for a lock that another one holds.
     fn has_lock_waits(&self) -> BoxFuture<'_, Result<bool, QueryFailure>>;

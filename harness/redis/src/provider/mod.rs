@@ -250,6 +250,22 @@ impl Queues for RedisService {
         })
     }
 
+    fn set_field<'a>(
+        &'a self,
+        key: &'a str,
+        field: &'a str,
+        value: &'a [u8],
+    ) -> BoxFuture<'a, Result<(), QueueFailure>> {
+        Box::pin(async move {
+            let stored = self
+                .query(&[b"HSET", key.as_bytes(), field.as_bytes(), value])
+                .await;
+            stored
+                .map(drop)
+                .map_err(QueueFailure::during("storing a job"))
+        })
+    }
+
     fn fanned_out_messages(&self, queue: &str, message_id: &str) -> Vec<(String, String)> {
         self.view.sibling_messages(&self.queues[queue], message_id)
     }
