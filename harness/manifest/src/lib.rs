@@ -10,6 +10,7 @@
 //! | `protocol`, `lookup` | protocol descriptions; finding IDs in message content |
 //! | `error` | every error that a manifest can have |
 //! | `presets` | descriptions of worker libraries, and their expansion into a manifest |
+//! | `sample` | the files that `rehearse harvest` saves |
 //! | `reader` | typed access to YAML values, name lookup and error reporting |
 //! | `sections` | the types, keys and parsing code for each section of the manifest |
 //! | `manifest` | [`Manifest`], loading, and the checks that involve several sections |
@@ -24,6 +25,7 @@ pub mod presets;
 pub mod protocol;
 mod reader;
 mod reference;
+pub mod sample;
 mod sections;
 mod suggestion;
 mod values;
@@ -44,11 +46,12 @@ pub use sections::consumption::Consumption;
 pub use sections::container::{Address, Container};
 pub use sections::dependencies::tls::{TlsOptions, Verification, read_certificates};
 pub use sections::dependencies::{Dependency, Provide, UsedPreset};
-pub use sections::explore::Explore;
+pub use sections::explore::{Explore, JobList};
 pub use sections::findings::{Findings, Level};
 pub use sections::limits::Limits;
 pub use sections::messages::{
-    CorrelationRule, MessageKind, Messages, Submit, SubmitCommand, SubmitRequest, SubmitToQueue,
+    CorrelationRule, MessageKind, Messages, Submit, SubmitCommand, SubmitRequest, SubmitSample,
+    SubmitToQueue,
 };
 pub use sections::mutants::{CodeMutant, Mutants};
 pub use sections::network::Network;

@@ -54,6 +54,7 @@ impl Library {
         write(&library.directory.join("snapshot.py"), PYTHON_HOOK, 0o644)?;
         write(&library.directory.join("snapshot.rb"), RUBY_HOOK, 0o644)?;
         create_directory(&library.private_directory(), 0o700)?;
+        write(&library.jobs_file(), b"", 0o666)?;
         create_directory(&library.database_directory(), 0o700)?;
         Ok(library)
     }
@@ -76,6 +77,17 @@ impl Library {
     /// Like [`Self::private_directory`], for the account of the PostgreSQL server.
     pub fn database_directory(&self) -> PathBuf {
         self.directory.join("databases")
+    }
+
+    /// Returns the file in which workers list their registered jobs, one on each line.
+    pub fn jobs_file(&self) -> PathBuf {
+        self.private_directory().join("jobs")
+    }
+
+    /// Makes a worker add its jobs to [`Self::jobs_file`].
+    pub fn ask_for_jobs(&self, variables: &mut Variables) {
+        self.preload(variables);
+        variables.insert("REHEARSE_JOBS".into(), self.jobs_file().into());
     }
 
     /// Adds the library to the variables of a process, after any that it preloads already.

@@ -1,19 +1,20 @@
 //! The client that submits messages to the system. Like the system's own calls, the client's
 //! requests go through a proxy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::{StreamExt as _, future};
 use rehearsal_checker::history::Event;
-use rehearsal_core::ids::{MessageName, RoleName};
+use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
 use rehearsal_core::text::root_cause;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::lookup::lookup_body;
+use rehearsal_manifest::sample::{self, Sample};
 use rehearsal_manifest::{
-    Lookup, Manifest, PathStep, Selector, Submit, SubmitCommand, SubmitToQueue, Template,
+    JobList, Lookup, Manifest, PathStep, Selector, Submit, SubmitCommand, SubmitToQueue, Template,
     UnknownPlaceholder, render_json,
 };
 use rehearsal_proxy::http::job_in_reply;
@@ -108,6 +109,7 @@ pub struct Client {
     setup: tokio::sync::OnceCell<BTreeMap<String, String>>,
     /// The bodies that replace those of `submit`.
     bodies: BTreeMap<MessageName, Value>,
+    has_sample: bool,
 }
 
 impl Client {
@@ -123,6 +125,7 @@ impl Client {
             timeout: plan.client_timeout(),
             setup: tokio::sync::OnceCell::new(),
             bodies: plan.bodies().clone(),
+            has_sample: plan.sample(&resources.manifest).is_some(),
         }
     }
 
@@ -135,7 +138,14 @@ impl Client {
     /// # Errors
     /// Fails if the command does not exit with code 0.
     pub async fn set_up(&self) -> Result<(), RehearsalError> {
-        let Some(command) = &self.manifest.messages.setup else {
+        // A sample has all the state that it needs.
+        let Some(command) = self
+            .manifest
+            .messages
+            .setup
+            .as_ref()
+            .filter(|_| !self.has_sample)
+        else {
             return Ok(());
         };
         let run = || async {
@@ -259,6 +269,8 @@ impl Client {
             Submit::Request(request) => request,
             Submit::Queue(put) => return self.send_to_queue(put, submission).await,
             Submit::Command(command) => return self.run_command(command, submission).await,
+            Submit::Sample(sample) => return self.send_sample(&sample.head, submission).await,
+            Submit::None => return Err(RehearsalError::NoSubmit),
         };
         let address = self.processes.client_address(&submit.role).await?;
         let lookup = |name: &str| self.placeholder_value(submission, name);
@@ -282,7 +294,6 @@ impl Client {
         let method = Method::from_bytes(submit.method.as_bytes()).unwrap_or(Method::POST);
         let mut request = http_client()
             .request(method, format!("http://{address}{path}"))
-            .timeout(self.timeout.unwrap_or_else(|| self.default_timeout()))
             .header("content-type", content_type);
         let mut sent_text = format!("{path} {body}");
         for (name, value) in &submit.headers {
@@ -294,12 +305,7 @@ impl Client {
                 Err(source) => return Err(placeholder_error(&submit.role, source)),
             }
         }
-        let sent = tokio::select! {
-            sent = request.body(body).send() => sent.map_err(|error| root_cause(&error)),
-            () = self.fault_timeout(&submission.content), if self.timeout.is_none() => {
-                Err("operation timed out".to_owned())
-            }
-        };
+        let sent = self.send_request(request.body(body), submission).await;
         Ok(match sent {
             Ok(response) => {
                 let default_job = default_job(&submission.key, &sent_text);
@@ -307,6 +313,123 @@ impl Client {
             }
             Err(reason) => ClientResponse::no_reply(reason),
         })
+    }
+
+    async fn send_request(
+        &self,
+        request: reqwest::RequestBuilder,
+        submission: &SubmissionRequest,
+    ) -> Result<reqwest::Response, String> {
+        let request = request.timeout(self.timeout.unwrap_or_else(|| self.default_timeout()));
+        tokio::select! {
+            sent = request.send() => sent.map_err(|error| root_cause(&error)),
+            () = self.fault_timeout(&submission.content), if self.timeout.is_none() => {
+                Err("operation timed out".to_owned())
+            }
+        }
+    }
+
+    async fn send_sample(
+        &self,
+        sample: &Sample,
+        submission: &SubmissionRequest,
+    ) -> Result<ClientResponse, RehearsalError> {
+        if let Some(message) = &sample.message {
+            return self.enqueue_sample(message, submission).await;
+        }
+        let saved = sample
+            .request
+            .as_ref()
+            .expect("a sample has a message or a request");
+        let address = self.address_of(&saved.process.as_str().into()).await?;
+        let method = Method::from_bytes(saved.method.as_bytes()).unwrap_or(Method::POST);
+        let mut request = http_client().request(method, format!("http://{address}{}", saved.path));
+        for (name, value) in &saved.headers {
+            request = request.header(name, value);
+        }
+        Ok(
+            match self
+                .send_request(request.body(saved.body.0.clone()), submission)
+                .await
+            {
+                Ok(response) => {
+                    parse_response(None, key_of(&submission.key), String::new(), response).await
+                }
+                Err(reason) => ClientResponse::no_reply(reason),
+            },
+        )
+    }
+
+    async fn enqueue_sample(
+        &self,
+        message: &sample::Message,
+        submission: &SubmissionRequest,
+    ) -> Result<ClientResponse, RehearsalError> {
+        let (dependency, queue) = message
+            .queue
+            .split_once('/')
+            .expect("the manifest has this queue");
+        let dependency = dependency.into();
+        let with_id = |text: &str| text.replace(sample::ID, &uuid_of(&submission.key));
+        for (key, fields) in &message.hashes {
+            for (field, sample::Content(value)) in fields {
+                let value = str::from_utf8(value)
+                    .map_or_else(|_| value.clone(), |text| with_id(text).into_bytes());
+                self.dependencies
+                    .set_field((&dependency, queue), &with_id(key), &with_id(field), &value)
+                    .await?;
+            }
+        }
+        self.enqueue(&dependency, queue, &with_id(&message.body), submission)
+            .await
+    }
+
+    /// Returns the address at which a client reaches the process `role`, through a proxy.
+    ///
+    /// # Errors
+    /// Fails if the process is not running.
+    pub async fn address_of(
+        &self,
+        role: &RoleName,
+    ) -> Result<std::net::SocketAddr, RehearsalError> {
+        Ok(self.processes.client_address(role).await?)
+    }
+
+    /// Returns the names of all job types, or none if they are unknown. Call this after the workers have
+    /// connected.
+    ///
+    /// # Errors
+    /// Fails if the command in `explore.jobs` does not exit with code 0.
+    pub async fn registered_jobs(&self) -> Result<BTreeSet<String>, RehearsalError> {
+        let lines = match &self.manifest.explore.jobs {
+            None => self
+                .dependencies
+                .redirects
+                .listed_jobs()
+                .unwrap_or_default(),
+            Some(JobList::Names(names)) => names.join("\n"),
+            Some(JobList::Command(command)) => {
+                let result = self
+                    .commands
+                    .run(command, Vec::new(), self.default_timeout())
+                    .await?;
+                if !result.outcome.is_success() {
+                    return Err(RehearsalError::JobList(format!(
+                        "`{}` {}\n{}",
+                        result.command,
+                        result.outcome,
+                        result.stderr.trim()
+                    )));
+                }
+                String::from_utf8_lossy(&result.output).into_owned()
+            }
+        };
+        Ok(lines
+            .lines()
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Returns the default reply timeout, which is 75% of `limits.step` but at least
@@ -402,20 +525,28 @@ impl Client {
             Ok(body) => body.to_string(),
             Err(error) => return Ok(ClientResponse::no_reply(error.to_string())),
         };
-        let sent = self
-            .dependencies
-            .put(&put.dependency, &put.queue, &body, None);
-        let message_id = sent.await?;
+        self.enqueue(&put.dependency, &put.queue, &body, submission)
+            .await
+    }
+
+    async fn enqueue(
+        &self,
+        dependency: &DependencyName,
+        queue: &str,
+        body: &str,
+        submission: &SubmissionRequest,
+    ) -> Result<ClientResponse, RehearsalError> {
+        let message_id = self.dependencies.put(dependency, queue, body, None).await?;
         let queue_messages =
             self.dependencies
-                .created_queue_messages(&put.dependency, &put.queue, &message_id);
+                .created_queue_messages(dependency, queue, &message_id);
         self.coordinator
             .messages()
             .record_put(&submission.content, &queue_messages);
         Ok(ClientResponse {
             status: None,
-            job: Some(default_job(&submission.key, &body)),
-            description: format!("sent {message_id} to {}", put.queue),
+            job: Some(default_job(&submission.key, body)),
+            description: format!("sent {message_id} to {queue}"),
         })
     }
 

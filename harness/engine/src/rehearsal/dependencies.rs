@@ -11,7 +11,9 @@ use std::time::Duration;
 use rehearsal_clock::Time;
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::Manifest;
+use rehearsal_core::rows::{LoadError, Tables};
+use rehearsal_manifest::sample::Sample;
+use rehearsal_manifest::{Manifest, SubmitSample};
 use rehearsal_process::ProcessSpec;
 use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::dependency::stub::Stub;
@@ -234,6 +236,58 @@ impl Dependencies {
             None => queues.put(queue, body).await,
         };
         put.map_err(|failure| queue_error(dependency, queue, failure))
+    }
+
+    /// See [`Queues::set_field`].
+    pub(super) async fn set_field(
+        &self,
+        (dependency, queue): (&DependencyName, &str),
+        key: &str,
+        field: &str,
+        value: &[u8],
+    ) -> Result<(), DependencyError> {
+        let stored = self.queues(dependency).set_field(key, field, value).await;
+        stored.map_err(|failure| queue_error(dependency, queue, failure))
+    }
+
+    /// Returns the database that samples describe, which is the first one in the manifest.
+    fn main_database(&self) -> Option<(&DependencyName, &dyn SqlDatabase)> {
+        self.manifest
+            .dependencies
+            .keys()
+            .find_map(|name| Some((name, self.provided[name].lease.database()?)))
+    }
+
+    /// Makes the rows and files of `sample` the starting state.
+    pub(super) async fn load(&self, sample: &SubmitSample) -> Result<(), LoadError> {
+        let content =
+            Sample::read(&sample.path).map_err(|error| LoadError::Failed(error.to_string()))?;
+        if let Some(scratch) = &self.scratch {
+            scratch
+                .load(&content.files)
+                .map_err(|error| LoadError::Failed(format!("cannot write its files: {error}")))?;
+        }
+        match self.main_database() {
+            _ if content.tables.is_empty() => Ok(()),
+            Some((_, database)) => database.load(&content.tables, sample.shift).await,
+            None => Err(LoadError::Failed(
+                "it has rows, but the manifest has no database".to_owned(),
+            )),
+        }
+    }
+
+    /// Reads all rows of the database that samples describe.
+    pub(super) async fn dump(&self) -> Result<Tables, DependencyError> {
+        let Some((name, database)) = self.main_database() else {
+            return Ok(Tables::new());
+        };
+        database
+            .dump()
+            .await
+            .map_err(|reason| DependencyError::State {
+                dependency: name.clone(),
+                reason,
+            })
     }
 
     /// See [`Queues::redrive`].

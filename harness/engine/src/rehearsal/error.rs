@@ -16,6 +16,15 @@ pub enum RehearsalError {
     /// The command in `messages.setup` did not succeed.
     #[error("the `messages.setup` command failed: {reason}")]
     Setup { reason: String },
+    /// The command in `explore.jobs` did not succeed.
+    #[error("the `explore.jobs` command failed: {0}")]
+    JobList(String),
+    #[error(
+        "there is nothing to submit; set `messages.submit`, or run `rehearse harvest` before `explore`"
+    )]
+    NoSubmit,
+    #[error("cannot load the sample: {0}")]
+    Sample(#[from] rehearsal_core::rows::LoadError),
     /// The servers, database or queues could not be set up.
     #[error(transparent)]
     Environment(#[from] EnvironmentError),

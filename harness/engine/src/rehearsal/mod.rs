@@ -63,6 +63,7 @@ use rehearsal_core::ids::{
 };
 use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
+use rehearsal_manifest::sample::{self, Sample};
 use rehearsal_proxy::intercept::{Interceptor as _, ProxyEvent};
 
 use self::bypass::BypassAudit;
@@ -324,6 +325,10 @@ impl Rehearsal {
                 self.coordinator.outages().add_server(name.clone(), server);
             }
         }
+        // The rows come first, because the sequences must get ahead of them.
+        if let Some(sample) = plan.sample(&self.manifest) {
+            self.dependencies.load(sample).await?;
+        }
         let mut databases = self.manifest.dependencies.iter();
         let follows_keys = databases.any(|(name, dependency)| {
             dependency.protocol.is_database() && self.manifest.correlates_automatically(name)
@@ -460,6 +465,33 @@ impl Rehearsal {
     /// exclusive lock on a table. A later call can then succeed.
     pub async fn state(&self) -> Result<Vec<Store>, RehearsalError> {
         state::read(&self.dependencies).await
+    }
+
+    /// Returns a sample with the current rows and files, which still lacks its message or request.
+    ///
+    /// # Errors
+    /// Fails if the database or a file cannot be read.
+    pub async fn dump(&self) -> Result<Sample, RehearsalError> {
+        let files = self
+            .dependencies
+            .scratch
+            .as_ref()
+            .map(scratch::Scratch::dump);
+        let time = self
+            .dependencies
+            .time
+            .wall_time()
+            .duration_since(std::time::UNIX_EPOCH);
+        Ok(Sample {
+            version: sample::VERSION,
+            time: time.ok().map(|time| time.as_secs().cast_signed()),
+            files: files
+                .transpose()
+                .map_err(RehearsalError::Scratch)?
+                .unwrap_or_default(),
+            tables: self.dependencies.dump().await?,
+            ..Sample::default()
+        })
     }
 
     /// Returns the direct URL of each database, broker and queue, and the scratch directory. Each

@@ -254,6 +254,15 @@ impl Plan {
         self.recorded = true;
     }
 
+    /// Returns the sample whose rows and files the rehearsal starts with.
+    pub fn sample<'m>(
+        &self,
+        manifest: &'m Manifest,
+    ) -> Option<&'m rehearsal_manifest::SubmitSample> {
+        let (_, first) = self.messages.first()?;
+        manifest.messages.submit_of(Some(&first.kind)).sample()
+    }
+
     pub(super) fn is_recorded(&self) -> bool {
         self.recorded
     }

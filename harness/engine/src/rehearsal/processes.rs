@@ -772,7 +772,17 @@ impl Processes {
         }
         let member = wiring.member(&*placement);
         let settings = process.container.settings.clone();
-        let container_settings = self.0.dependencies.attach(&member, &mut spec, settings)?;
+        let mut container_settings = self.0.dependencies.attach(&member, &mut spec, settings)?;
+        let mut libraries = process
+            .consumes
+            .iter()
+            .filter_map(|(broker, _)| coordinator.manifest().dependencies[broker].library());
+        if libraries.any(|library| library.preset.has_registry) {
+            self.0
+                .dependencies
+                .redirects
+                .ask_for_jobs(&mut spec, &mut container_settings);
+        }
         // The process can make a call before `start` returns, and the calls of an unregistered
         // process are dropped.
         coordinator.processes().register(&incarnation, &wiring.gate);

@@ -1,14 +1,16 @@
 //! The `${scratch}` directory, in which the processes of one rehearsal keep files.
 
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use nix::fcntl::OFlag;
 use rehearsal_core::state::{Record, Store, StoreKind, digest, text};
+use rehearsal_manifest::sample::Content;
 use rehearsal_process::Registry;
 use rehearsal_process::snapshot::Snapshots;
 
@@ -25,6 +27,8 @@ pub(super) struct Scratch {
     path: PathBuf,
     /// The directory's label, and the snapshots that get it back after the removal.
     loan: Option<(String, Arc<Snapshots>)>,
+    /// The records of the files that a sample has brought.
+    initial: OnceLock<Vec<Record>>,
 }
 
 impl Scratch {
@@ -42,7 +46,12 @@ impl Scratch {
         fs::create_dir(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o777))?;
         let loan = snapshots.map(|snapshots| (label, snapshots));
-        Ok(Self { parent, path, loan })
+        Ok(Self {
+            parent,
+            path,
+            loan,
+            initial: OnceLock::new(),
+        })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -57,12 +66,44 @@ impl Scratch {
         ignore_missing(fs::remove_dir_all(&self.parent))
     }
 
+    /// Writes the files of a sample. [`Self::read`] then reports only the changes to them.
+    pub(super) fn load(&self, files: &BTreeMap<PathBuf, Content>) -> io::Result<()> {
+        for (name, content) in files {
+            let path = self.path.join(name);
+            fs::create_dir_all(path.parent().unwrap_or(&self.path))?;
+            fs::write(path, &content.0)?;
+        }
+        let mut records = Vec::new();
+        read_entry(&self.path, "", &mut records)?;
+        self.initial.get_or_init(|| records);
+        Ok(())
+    }
+
+    /// Returns the content of each regular file.
+    pub(super) fn dump(&self) -> io::Result<BTreeMap<PathBuf, Content>> {
+        let mut files = BTreeMap::new();
+        let mut directories = vec![PathBuf::new()];
+        while let Some(directory) = directories.pop() {
+            for entry in fs::read_dir(self.path.join(&directory))? {
+                let entry = entry?;
+                let name = directory.join(entry.file_name());
+                if entry.file_type()?.is_dir() {
+                    directories.push(name);
+                } else if entry.file_type()?.is_file() {
+                    files.insert(name, Content(fs::read(entry.path())?));
+                }
+            }
+        }
+        Ok(files)
+    }
+
     pub(super) async fn read(&self) -> io::Result<Store> {
+        let initial = self.initial.get().cloned().unwrap_or_default();
         let path = self.path.clone();
         let reading = tokio::task::spawn_blocking(move || {
             let mut records = Vec::new();
             ignore_missing(read_entry(&path, "", &mut records))?;
-            Ok(Store::new(StoreKind::Files, NAME.to_owned(), records))
+            Ok(changes(initial, records))
         });
         reading.await?
     }
@@ -76,6 +117,20 @@ impl Drop for Scratch {
         {
             snapshots.return_label(label);
         }
+    }
+}
+
+fn changes(mut initial: Vec<Record>, current: Vec<Record>) -> Store {
+    let mut added = Vec::new();
+    for record in current {
+        match initial.iter().position(|earlier| *earlier == record) {
+            Some(unchanged) => drop(initial.remove(unchanged)),
+            None => added.push(record),
+        }
+    }
+    Store {
+        removed: initial,
+        ..Store::new(StoreKind::Files, NAME.to_owned(), added)
     }
 }
 
@@ -130,4 +185,21 @@ fn read_entry(path: &Path, name: &str, records: &mut Vec<Record>) -> io::Result<
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_changes_to_the_files_of_a_sample_count() {
+        let lines = |text: &str| -> Vec<Record> {
+            text.split(' ')
+                .map(|line| Record::new([("line", line.into())]))
+                .collect()
+        };
+        let store = changes(lines("kept deleted"), lines("kept kept new"));
+        assert_eq!(store.records, lines("kept new"));
+        assert_eq!(store.removed, lines("deleted"));
+    }
 }

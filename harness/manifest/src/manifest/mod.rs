@@ -2,6 +2,7 @@
 
 mod load;
 mod names;
+mod samples;
 mod warnings;
 
 pub(crate) use self::load::RootKeys;
@@ -116,6 +117,17 @@ pub struct Manifest {
 }
 
 impl Manifest {
+    /// Adds the samples beside the manifest as kinds of message.
+    ///
+    /// # Errors
+    /// If a sample is invalid, or names a queue or a process that the manifest lacks.
+    pub fn with_samples(mut self) -> Result<Self, crate::sample::SampleError> {
+        for sample in samples::read_all(&self)? {
+            self.messages.add_sample(sample);
+        }
+        Ok(self)
+    }
+
     /// Returns whether one instance of `role` may run several jobs at once.
     pub fn is_concurrent(&self, role: &RoleName) -> bool {
         let queues = self

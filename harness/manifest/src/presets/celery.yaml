@@ -1,6 +1,7 @@
 library: Celery
 commands: [celery]
 queue_arguments: [-Q, --queues]
+has_registry: true
 default_queue: celery
 redis:
   job_name: &name '"task": ?"([^"]+)"'

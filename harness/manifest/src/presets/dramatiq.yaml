@@ -1,6 +1,7 @@
 library: Dramatiq
 commands: [dramatiq]
 queue_arguments: [-Q..., --queues...]
+has_registry: true
 default_queue: default
 redis:
   job_name: &name '"actor_name": ?"([^"]+)"'

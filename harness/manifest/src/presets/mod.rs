@@ -89,6 +89,9 @@ pub struct Preset {
     /// Whether one process can run several jobs at once, so that they share its memory.
     #[serde(default)]
     pub is_concurrent: bool,
+    /// Whether the preloaded library can read the registered jobs from a worker.
+    #[serde(default)]
+    pub has_registry: bool,
     default_queue: String,
     redis: Option<Transport>,
     postgres: Option<Transport>,

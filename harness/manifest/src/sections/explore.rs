@@ -1,13 +1,15 @@
 //! Reads `explore`: the accepted differences from the fault-free runs.
 
+use super::command::{Command, CommandKeys, read_command};
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
+use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::value::{list, read_each, text};
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
-use crate::yaml::node::Node;
+use crate::yaml::node::{Node, Value};
 
 /// The `explore` section.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +23,16 @@ pub struct Explore {
     pub may_fail: Vec<String>,
     /// The kinds of message that have no effect by themselves.
     pub may_do_nothing: Vec<String>,
+    /// The application's job types. `None` leaves them to the registry of the worker's library.
+    pub jobs: Option<JobList>,
+}
+
+/// The source of the names of all job types.
+#[derive(Clone, Debug)]
+pub enum JobList {
+    Names(Vec<String>),
+    /// A command that prints one name on each line.
+    Command(Command),
 }
 
 keys! {
@@ -46,6 +58,13 @@ keys! {
     /// The kinds of message that change nothing by themselves, such as a sweeper. For any other kind,
     /// `rehearse explore` then stops.
     MAY_DO_NOTHING("may_do_nothing") { shape: List(&Text), default: Described("none"), example: "[sweep]" }
+    /// The names of all job types, or a command that prints one on each line. The results list those
+    /// that never ran. See `command`.
+    JOBS("jobs") {
+        shape: AnyOf(&[List(&Text), Table(CommandKeys::ALL)]),
+        default: Described("the registry of a Celery or Dramatiq worker"),
+        example: "[ship, refund]",
+    }
 }
 
 pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Explore> {
@@ -69,7 +88,17 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
     // A misspelled kind excuses nothing, and `rehearse explore` then prints the right line.
     let may_fail = read_texts(cx, &table, ExploreKeys::MAY_FAIL, |_, _, _| Some(()));
     let may_do_nothing = read_texts(cx, &table, ExploreKeys::MAY_DO_NOTHING, |_, _, _| Some(()));
+    let jobs = table.if_set(cx, ExploreKeys::JOBS, |cx, node, path| {
+        if !matches!(node.value, Value::Table(_)) {
+            return read_texts(cx, &table, ExploreKeys::JOBS, |_, _, _| Some(()))
+                .map(JobList::Names);
+        }
+        let command = Table::read(cx, node, CommandKeys::ALL, path.to_owned())?;
+        command.reject(cx, &[CommandKeys::INPUTS], "a command under `prepare`");
+        read_command(cx, &command, &Placeholders::for_setup(&cx.names)).map(JobList::Command)
+    });
     Some(Explore {
+        jobs: jobs?,
         allowed: allowed?,
         ignore: ignore?,
         may_fail: may_fail?,

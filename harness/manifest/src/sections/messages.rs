@@ -38,6 +38,22 @@ pub enum Submit {
     Queue(SubmitToQueue),
     /// A command that the harness runs once for each submission.
     Command(SubmitCommand),
+    /// The message or the request of a sample.
+    Sample(Box<SubmitSample>),
+    /// The manifest has no submission of its own, and relies on samples.
+    None,
+}
+
+/// A sample as a kind of message.
+#[derive(Clone, Debug)]
+pub struct SubmitSample {
+    pub path: PathBuf,
+    /// The sample without its rows and files. They can be large, so each rehearsal reads them again.
+    pub head: crate::sample::Sample,
+    /// The process that receives the request, if the sample is one.
+    pub role: Option<RoleName>,
+    /// It is the same for a whole run, so that all rehearsals start with equal rows.
+    pub shift: rehearsal_core::rows::Shift,
 }
 
 impl Submit {
@@ -46,7 +62,8 @@ impl Submit {
         match self {
             Self::Request(request) => Some(&request.role),
             Self::Command(command) => command.role.as_ref(),
-            Self::Queue(_) => None,
+            Self::Sample(sample) => sample.role.as_ref(),
+            Self::Queue(_) | Self::None => None,
         }
     }
 
@@ -54,7 +71,7 @@ impl Submit {
     pub fn durable(&self) -> Option<&StageName> {
         match self {
             Self::Request(request) => request.durable.as_ref(),
-            Self::Queue(_) | Self::Command(_) => None,
+            _ => None,
         }
     }
 
@@ -63,7 +80,19 @@ impl Submit {
         match self {
             Self::Request(request) => request.is_idempotent,
             Self::Command(command) => command.is_idempotent,
-            Self::Queue(_) => true,
+            _ => self.is_direct(),
+        }
+    }
+
+    /// Returns whether the harness puts the message on a queue itself.
+    pub fn is_direct(&self) -> bool {
+        matches!(self, Self::Queue(_)) || self.sample().is_some_and(|sample| sample.role.is_none())
+    }
+
+    pub fn sample(&self) -> Option<&SubmitSample> {
+        match self {
+            Self::Sample(sample) => Some(sample),
+            _ => None,
         }
     }
 
@@ -71,7 +100,7 @@ impl Submit {
     pub fn command(&self) -> Option<&Command> {
         match self {
             Self::Command(submit) => Some(&submit.command),
-            Self::Request(_) | Self::Queue(_) => None,
+            _ => None,
         }
     }
 }
@@ -155,6 +184,21 @@ impl Messages {
             .unwrap_or(&self.submit)
     }
 
+    /// Adds a sample as a kind of message.
+    pub(crate) fn add_sample(&mut self, sample: SubmitSample) {
+        if matches!(self.submit, Submit::None) {
+            self.kinds.retain(|_, kind| kind.submit.is_some());
+        }
+        let name = crate::sample::name_of(&sample.path);
+        let submit = Some(Submit::Sample(Box::new(sample)));
+        self.kinds.insert(name, MessageKind { submit, ..plain() });
+    }
+
+    /// Returns whether there is any way to submit a message.
+    pub fn can_be_submitted(&self) -> bool {
+        self.submits().any(|submit| !matches!(submit, Submit::None))
+    }
+
     /// Returns every way to submit a message.
     pub fn submits(&self) -> impl Iterator<Item = &Submit> {
         let own = self.kinds.values().filter_map(|kind| kind.submit.as_ref());
@@ -192,9 +236,10 @@ pub struct MessageKind {
 keys! {
     MessagesKeys: "messages", "Messages";
 
-    /// Defines how rehearse submits a message. See `submit`.
+    /// Defines how rehearse submits a message. With `none`, `explore` uses only the samples from
+    /// `rehearse harvest`. See `submit`.
     SUBMIT("submit") {
-        shape: Table(SubmitKeys::ALL),
+        shape: AnyOf(&[Word("none"), Table(SubmitKeys::ALL)]),
         default: Described("required unless every kind has a `submit`"),
     }
     /// A command that runs before the first message of each rehearsal, for example to log in or to
@@ -236,7 +281,12 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
         read_command(cx, &table, &Placeholders::for_setup(&cx.names))
     });
     cx.names.has_setup = table.get(MessagesKeys::SETUP).is_some();
-    let submit = table.if_set(cx, MessagesKeys::SUBMIT, read_submit);
+    let submit = table.if_set(cx, MessagesKeys::SUBMIT, |cx, node, title| {
+        match &node.value {
+            Value::Text(word) if word == "none" => Some(Submit::None),
+            _ => read_submit(cx, node, title),
+        }
+    });
     let correlate = table.optional(cx, MessagesKeys::CORRELATE, read_correlate);
     let kinds = match table.get(MessagesKeys::KINDS) {
         None => Some(IndexMap::from([(PLAIN.to_owned(), plain())])),

@@ -397,6 +397,21 @@ impl Redirects {
         Ok(())
     }
 
+    /// Makes an [attached](Self::attach) worker list the jobs that it has registered.
+    pub(super) fn ask_for_jobs(&self, spec: &mut ProcessSpec, settings: &mut ContainerSettings) {
+        if let Ok(library) = &self.network.library
+            && settings.library.is_some()
+        {
+            library.ask_for_jobs(&mut spec.environment);
+            settings.shared.push(library.jobs_file());
+        }
+    }
+
+    /// Returns the lines that the workers of this run have listed so far.
+    pub(super) fn listed_jobs(&self) -> Option<String> {
+        std::fs::read_to_string(self.network.library.as_ref().ok()?.jobs_file()).ok()
+    }
+
     /// Returns the routes of the process `name`, or `None` if it is not contained.
     pub(super) fn routes(&self, name: &str, member: &Member<'_>) -> Option<Routes> {
         let is_contained = match self.network.containment {

@@ -1,0 +1,226 @@
+//! A *sample* is a queue message or a request, saved with the rows and files that it needs.
+//! `docs/reference/samples.md` specifies the file.
+
+use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
+use std::{fs, io};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use rehearsal_core::rows::Tables;
+use serde::{Deserialize, Serialize};
+
+/// The directory of the samples, beside the manifest.
+pub const DIRECTORY: &str = "rehearsal-samples";
+/// The version of the file format.
+pub const VERSION: u32 = 1;
+/// Comes before the number in the name of a sample, as in `send_mail#2`. No kind in a manifest has it.
+pub const SEPARATOR: char = '#';
+/// Stands for the ID of a job, which differs for each message of a rehearsal.
+pub const ID: &str = "${message.uuid}";
+
+/// The content of a sample's file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Sample {
+    pub version: u32,
+    /// The name of the job that the message is, or that the request enqueues.
+    pub job: Option<String>,
+    /// Where the sample is from, such as the name of a test.
+    pub origin: String,
+    /// The Unix time in seconds at which the rows were read.
+    pub time: Option<i64>,
+    pub message: Option<Message>,
+    pub request: Option<Request>,
+    pub tables: Tables,
+    /// The content of each file, by its path in `${scratch}`.
+    pub files: BTreeMap<PathBuf, Content>,
+}
+
+/// A job as its library enqueues it. Each text in it can contain [`ID`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Message {
+    /// The queue, as `dependency/queue`.
+    pub queue: String,
+    pub body: String,
+    /// The fields of the Redis hashes that belong to the job, by key.
+    #[serde(default)]
+    pub hashes: BTreeMap<String, BTreeMap<String, Content>>,
+}
+
+/// An HTTP request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    pub process: String,
+    pub method: String,
+    /// The path with its query string.
+    pub path: String,
+    #[serde(default)]
+    pub headers: BTreeMap<String, String>,
+    #[serde(default)]
+    pub body: Content,
+}
+
+/// Bytes. The file has a string if they are UTF-8, and otherwise `{ "base64": "..." }`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Encoded", into = "Encoded")]
+pub struct Content(pub Vec<u8>);
+
+#[derive(Serialize, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "expected a string, or an object with the key `base64`"
+)]
+enum Encoded {
+    Text(String),
+    Binary { base64: String },
+}
+
+impl From<Content> for Encoded {
+    fn from(content: Content) -> Self {
+        match String::from_utf8(content.0) {
+            Ok(text) => Self::Text(text),
+            Err(error) => Self::Binary {
+                base64: BASE64_STANDARD.encode(error.as_bytes()),
+            },
+        }
+    }
+}
+
+impl TryFrom<Encoded> for Content {
+    type Error = base64::DecodeError;
+
+    fn try_from(encoded: Encoded) -> Result<Self, Self::Error> {
+        match encoded {
+            Encoded::Text(text) => Ok(Self(text.into_bytes())),
+            Encoded::Binary { base64 } => BASE64_STANDARD.decode(base64).map(Self),
+        }
+    }
+}
+
+/// A sample that cannot be read, or that does not fit the manifest.
+#[derive(Debug, thiserror::Error, miette::Diagnostic)]
+#[error("invalid sample {}: {reason}", path.display())]
+#[diagnostic(help("correct or remove the file (see docs/reference/samples.md)"))]
+pub struct SampleError {
+    pub path: PathBuf,
+    pub reason: String,
+}
+
+impl Sample {
+    /// Reads a file. The result has either a message or a request.
+    ///
+    /// # Errors
+    /// If the file cannot be read or is invalid.
+    pub fn read(path: &Path) -> Result<Self, SampleError> {
+        let text = fs::read_to_string(path).map_err(|error| error.to_string());
+        text.and_then(|text| Self::parse(&text))
+            .map_err(|reason| SampleError {
+                path: path.to_owned(),
+                reason,
+            })
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let sample: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        if sample.version != VERSION {
+            return Err(format!("`version` must be {VERSION}"));
+        }
+        if sample.message.is_some() == sample.request.is_some() {
+            return Err("it needs either `message` or `request`".to_owned());
+        }
+        // Any other start would become part of the host in the URL.
+        if sample
+            .request
+            .as_ref()
+            .is_some_and(|request| !request.path.starts_with('/'))
+        {
+            return Err("`request.path` must start with `/`".to_owned());
+        }
+        let escapes = |path: &&PathBuf| {
+            path.components()
+                .any(|part| !matches!(part, Component::Normal(_)))
+        };
+        match sample.files.keys().find(escapes) {
+            Some(path) => Err(format!(
+                "the file `{}` is outside the scratch directory",
+                path.display()
+            )),
+            None => Ok(sample),
+        }
+    }
+}
+
+/// Returns whether `kind` is the name of a sample, and not that of a kind in the manifest.
+pub fn is_sample(kind: &str) -> bool {
+    kind.contains(SEPARATOR)
+}
+
+/// Returns the name of the sample in the file at `path`.
+pub fn name_of(path: &Path) -> String {
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    if is_sample(&stem) {
+        stem.into_owned()
+    } else {
+        format!("{stem}{SEPARATOR}0")
+    }
+}
+
+/// Returns the paths of the samples in `directory`, in order. A missing directory has none.
+///
+/// # Errors
+/// If the directory cannot be read.
+pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    if !directory.exists() {
+        return Ok(Vec::new());
+    }
+    let mut paths = fs::read_dir(directory)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "json")
+    });
+    paths.sort();
+    Ok(paths)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn bytes_survive_the_file() {
+        for bytes in [&b"text"[..], &[0, 255]] {
+            let content = Content(bytes.to_vec());
+            assert_eq!(
+                serde_json::from_value::<Content>(json!(content)).unwrap(),
+                content
+            );
+        }
+    }
+
+    #[test]
+    fn rejects_what_could_leave_the_rehearsal() {
+        let is_valid = |path: &str, file: &str| {
+            let request = json!({ "process": "api", "method": "POST", "path": path });
+            Sample::parse(
+                &json!({ "version": 1, "request": request, "files": { file: "" } }).to_string(),
+            )
+            .is_ok()
+        };
+        assert!(is_valid("/orders", "media/a"));
+        assert!(!is_valid("@example.org/", "media/a"));
+        assert!(!is_valid("/orders", "media/../../a"));
+        assert!(!is_valid("/orders", "/etc/a"));
+    }
+
+    #[test]
+    fn needs_a_version_and_an_input() {
+        assert!(Sample::parse(r#"{"version": 1}"#).is_err());
+        assert!(Sample::parse(r#"{"message": {"queue": "a/b", "body": ""}}"#).is_err());
+    }
+}
