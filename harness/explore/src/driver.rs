@@ -197,6 +197,7 @@ fn make_plan(behavior: &Behavior, tester: &Tester) -> Result<TestPlan, ExploreEr
     let mut coverage = coverages
         .reduce(combine)
         .expect("there is a kind of message");
+    coverage.jobs = behavior.job_coverage();
     coverage.equivalent_kinds.clone_from(equivalent_kinds);
     baseline.record_comparison(manifest, &mut coverage);
     let uncompared = crate::plan::uncompared::find(manifest, flows, &coverage);

@@ -304,6 +304,7 @@ mod tests {
             warnings: Vec::new(),
             directory: PathBuf::new(),
             coverage: None,
+            jobs: Vec::new(),
             findings: Vec::new(),
         }
     }

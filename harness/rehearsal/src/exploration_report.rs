@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_explore::gate::Status;
 use rehearsal_explore::{Outcome, ReasonId, Summary, TestKey};
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
@@ -47,15 +46,16 @@ pub fn to_results(
         directory: run.directory.clone(),
         coverage: Some(Vec::new()),
         findings: Vec::new(),
+        jobs: Vec::new(),
     };
     let Some((summary, shard)) = summary else {
         return RecordedResults::new(run.clone(), result, Vec::new());
     };
     let lines = summary.gate.into_iter().flat_map(|gate| &gate.lines);
     let (unchecked, lines): (Vec<_>, Vec<_>) =
-        lines.partition(|(status, _)| *status == Status::Unchecked);
-    for (_, text) in unchecked {
-        let evidence = Evidence::new(Exit::Failed, format!("{}: {text}", Status::Unchecked));
+        lines.partition(|(status, _)| status.is_blind_spot());
+    for (status, text) in unchecked {
+        let evidence = Evidence::new(Exit::Failed, format!("{status}: {text}"));
         result.evidence.push(evidence.with_finding(UNCHECKED));
     }
     let verdicts = summary
@@ -73,7 +73,7 @@ pub fn to_results(
             .push(Evidence::new(Exit::Inconclusive, shortfall).with_finding(INCOMPLETE));
         result.exit = Exit::Inconclusive;
     }
-    let facts = std::iter::once(("crash points tested", summary.coverage()));
+    let facts = std::iter::once(("tested", summary.coverage()));
     let facts = facts
         .chain(summary.facts(true))
         .map(|(label, text)| Fact::new(label, text));
@@ -115,6 +115,7 @@ pub fn to_results(
         rerun.push(summary.rerun.command(test));
     }
     result.findings = summary.findings();
+    result.jobs = summary.jobs(&result.findings);
     for finding in &mut result.findings {
         // A test that has not run is a scenario too, so the two lists have different indexes.
         let keys = finding

@@ -74,6 +74,15 @@ impl Suite {
         }
     }
 
+    /// Adds the samples beside the manifest, which only an exploration uses.
+    ///
+    /// # Errors
+    /// See [`Manifest::with_samples`].
+    pub fn with_samples(self) -> Result<Self, rehearsal_manifest::sample::SampleError> {
+        let manifest = Arc::new(Arc::unwrap_or_clone(self.manifest).with_samples()?);
+        Ok(Self { manifest, ..self })
+    }
+
     /// Adds steps to the built-in ones.
     pub(crate) fn with_steps(self, custom_steps: fn() -> Vec<steps::Step>) -> Self {
         Self {

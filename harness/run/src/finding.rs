@@ -22,6 +22,29 @@ impl Fact {
     }
 }
 
+/// The results of one job type. They cover every action and sample that leads to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobReport {
+    pub name: String,
+    /// The addresses of the state that changes without faults.
+    pub effects: Vec<String>,
+    /// The faults under which every test passed.
+    pub survived: Vec<String>,
+    /// Indexes into the findings of the run.
+    pub findings: Vec<usize>,
+    /// The faults that have no verdict, or the reason why the job never ran.
+    pub untested: String,
+}
+
+impl JobReport {
+    /// Returns the texts that can come from the system under test.
+    pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.effects
+            .iter_mut()
+            .chain([&mut self.name, &mut self.untested])
+    }
+}
+
 /// A line of the application's source code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Location {

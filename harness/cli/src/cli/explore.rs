@@ -81,6 +81,7 @@ pub(super) fn explore(
     let suite = application
         .suite(&arguments.system.manifest.path())
         .map_err(CommandError::invalid)?;
+    let suite = suite.with_samples().map_err(CommandError::invalid)?;
     let system = &arguments.system;
     let requests = arguments.report.requests(&system.reports())?;
     check_for_exploration(&requests)?;
@@ -93,6 +94,7 @@ pub(super) fn explore(
         Some(run) => arguments.scope.merge_with_saved(run)?,
         None => arguments.scope.clone(),
     };
+    scope.check_gate(&arguments.gate)?;
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let done = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
@@ -225,7 +227,7 @@ fn to_evidence(error: &CommandError) -> Evidence {
     }
 }
 
-fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
+pub(super) fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     let exit = error.exit();
     let help = error.help();
     if exit == Exit::Interrupted {
@@ -367,7 +369,7 @@ fn print_verdict(
         for (status, line) in gate
             .lines
             .iter()
-            .filter(|(status, _)| *status != Status::Unchecked)
+            .filter(|(status, _)| !status.is_blind_spot())
         {
             let _ = writeln!(text, "{status}: {line}");
         }
@@ -376,12 +378,13 @@ fn print_verdict(
             .iter()
             .filter(|finding| finding.verdict == Exit::Passed)
             .count();
-        let [unchecked, fixed] =
-            [Status::Unchecked, Status::Fixed].map(|status| gate.with_status(status).count());
+        let [unchecked, untested, fixed] = [Status::Unchecked, Status::Untested, Status::Fixed]
+            .map(|status| gate.with_status(status).count());
         let new = result.findings.len() - known;
         counts = vec![format!("{new} new, {known} known, {fixed} fixed")];
         counts.extend((unchecked > 0).then(|| format!("{unchecked} {}", Status::Unchecked)));
-        if new + unchecked > 0 {
+        counts.extend((untested > 0).then(|| format!("{untested} {}", Status::Untested)));
+        if new + unchecked + untested > 0 {
             let _ = writeln!(
                 text,
                 "if these changes are intended, accept them: {accept_command}"
@@ -425,6 +428,7 @@ pub(super) fn merge(
     let files = gate.open(&system.manifest)?;
     let runs = shards.directories();
     let scope = ScopeArguments::read(runs[0])?;
+    scope.check_gate(gate)?;
     let info = system.new_run(shards.system(), scope.seed);
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
     let faults = scope.fault_kinds()?;

@@ -39,7 +39,7 @@ const OPTION_GROUPS: [OptionGroup; 4] = [
     OptionGroup {
         heading: "Selection",
         common: &[
-            "fault", "process", "point", "thorough", "tags", "name", "only", "mutant",
+            "fault", "job", "process", "point", "thorough", "tags", "name", "only", "mutant",
         ],
         rare: &[
             "messages",

@@ -131,6 +131,7 @@ fn merge_runs(
             .collect(),
         directory: run.directory.clone(),
         coverage: None,
+        jobs: Vec::new(),
         findings: Vec::new(),
     };
     result.warnings.sort();

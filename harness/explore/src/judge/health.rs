@@ -79,6 +79,17 @@ impl StackTrace {
             .any(|other| other.process == self.process && other.frames().eq(self.frames()))
     }
 
+    /// Returns the line with the error's type and message.
+    pub(crate) fn headline(&self) -> &str {
+        let is_python = self.frames().any(|frame| frame.contains("File \""));
+        let line = if is_python {
+            self.lines.last()
+        } else {
+            self.lines.first()
+        };
+        line.map_or("", |line| line.trim())
+    }
+
     fn frames(&self) -> impl Iterator<Item = &str> {
         self.lines
             .iter()

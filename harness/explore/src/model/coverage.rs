@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::effects::Effects;
 use crate::model::fault_kind::FaultKind;
+use crate::model::jobs::JobCoverage;
 
 /// What an exploration compared and what it left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,8 @@ pub struct Coverage {
     pub left_out: usize,
     /// The reasons why the coverage is incomplete.
     pub gaps: Vec<Gap>,
+    /// The job types that ran, and those that did not.
+    pub jobs: JobCoverage,
 }
 
 /// A process or a requested fault that an exploration could not test.
@@ -244,6 +247,12 @@ impl Coverage {
             let tests = plural(self.left_out, "test");
             facts.push(("left out", format!("{tests} at reads and at repeated calls of a library; `--thorough` tests every call")));
         }
+        facts.extend(
+            self.jobs
+                .describe_untested()
+                .into_iter()
+                .map(|line| ("never ran", line)),
+        );
         facts.retain(|(_, text)| !text.is_empty());
         facts.extend(self.gaps.iter().map(|gap| (gap.label(), gap.to_string())));
         facts

@@ -10,6 +10,7 @@ use rehearsal_run::accepted::FileError;
 
 use crate::compare::{Difference, ignore_hint};
 use crate::model::coverage::Gap;
+use crate::model::jobs::SkippedSample;
 use crate::model::mark::Mark;
 
 /// The reason that an exploration produced no results.
@@ -56,6 +57,12 @@ pub enum ExploreError {
     /// The request names a process that the manifest does not have.
     #[error("unknown process `{name}`")]
     UnknownProcess { name: String, known: Vec<String> },
+    /// `--job` names nothing that runs.
+    #[error("no action or sample leads to the job `{0}`")]
+    UnknownJob(String),
+    /// The manifest has only samples, and none of them works.
+    #[error("no sample works even without faults:\n{}", .0.iter().map(|sample| format!("`{}`: {}", sample.name, sample.reason)).collect::<Vec<_>>().join("\n"))]
+    NoUsableSample(Vec<SkippedSample>),
     /// `--point` names no test.
     #[error("no test has the ID `{0}`")]
     UnknownPoint(String),
@@ -85,16 +92,19 @@ impl ExploreError {
     /// Returns the verdict of the exploration.
     pub fn exit(&self) -> Exit {
         match self {
-            Self::Rehearsal(_) | Self::Results(_) => Exit::HarnessError,
             Self::FailsWithoutFaults { mark, .. } => mark.exit(),
-            Self::UnknownIgnore { .. } | Self::UnknownProcess { .. } | Self::UnknownPoint(_) => {
-                Exit::Invalid
-            }
+            Self::Rehearsal(RehearsalError::NoSubmit)
+            | Self::UnknownJob(_)
+            | Self::UnknownIgnore { .. }
+            | Self::UnknownProcess { .. }
+            | Self::UnknownPoint(_) => Exit::Invalid,
+            Self::Rehearsal(_) | Self::Results(_) => Exit::HarnessError,
             // The cause may be a stub or the seed data, so these are not the system's failures.
             Self::JobFails { .. }
             | Self::NoEffect(_)
             | Self::NothingToCompare
             | Self::Unstable(_)
+            | Self::NoUsableSample(_)
             | Self::NoPoints(_) => Exit::Inconclusive,
             Self::Interrupted => Exit::Interrupted,
         }
@@ -132,6 +142,9 @@ impl ExploreError {
                      add `explore: {{ may_do_nothing: [{kind}] }}` to the manifest"
                 ));
             }
+            Self::UnknownJob(_) => {
+                "use the name under which the library registers the job, or that of a file in rehearsal-samples without `.json`"
+            }
             Self::UnknownPoint(_) => "copy the whole command from the `rerun:` line of the failure",
             Self::Unstable(differences) => return ignore_hint(differences),
             Self::UnknownProcess { name, known } => {
@@ -144,6 +157,26 @@ impl ExploreError {
             _ => return None,
         };
         Some(help.to_owned())
+    }
+
+    /// Says in one line why a sample cannot be tested.
+    pub(crate) fn describe_for_sample(&self) -> String {
+        let text = match self {
+            Self::JobFails { signs, .. } => {
+                format!("it fails without a fault: {}", signs.join("; "))
+            }
+            Self::FailsWithoutFaults { reasons, .. } => {
+                format!("it does not finish without a fault: {}", reasons[0])
+            }
+            Self::NoEffect(_) => "it changes nothing that is compared".to_owned(),
+            other => other.to_string(),
+        };
+        let mut line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        // An exception or a row can fill a screen, and the history of the control run has the rest.
+        if let Some((end, _)) = line.char_indices().nth(300) {
+            line.replace_range(end.., "…");
+        }
+        line
     }
 
     /// Returns whether the harness or its environment failed, and not the system under test.

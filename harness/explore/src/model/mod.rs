@@ -6,6 +6,7 @@ pub(crate) mod effects;
 pub(crate) mod error;
 pub(crate) mod fault_kind;
 pub(crate) mod flow;
+pub(crate) mod jobs;
 pub(crate) mod mark;
 pub(crate) mod outcome;
 pub(crate) mod point;

@@ -83,6 +83,12 @@ pub(crate) struct Load {
 }
 
 impl Load {
+    pub(crate) fn is_sample(&self) -> bool {
+        self.kind
+            .as_deref()
+            .is_some_and(rehearsal_manifest::sample::is_sample)
+    }
+
     /// Returns the kind of the message with this number.
     pub(crate) fn kind_of(&self, number: u32) -> Option<&str> {
         let second = self.against.as_ref().filter(|_| number == 2);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rehearsal_core::ids::RoleName;
+use rehearsal_manifest::sample::is_sample;
 use rehearsal_run::{Keep, Shard};
 
 use crate::model::fault_kind::FaultKind;
@@ -23,6 +24,8 @@ pub struct Request {
     pub messages: Option<u32>,
     /// The processes to test. Empty means all.
     pub processes: Vec<RoleName>,
+    /// The job types or samples to test. Empty means all.
+    pub job_names: Vec<String>,
     /// The faults to inject at each crash point.
     pub fault_kinds: Vec<FaultKind>,
     /// Whether to test every call, including those at startup and while idle, without shortcuts.
@@ -58,6 +61,7 @@ impl Request {
         Self {
             run,
             messages: None,
+            job_names: Vec::new(),
             processes: Vec::new(),
             fault_kinds: FaultKind::DEFAULT.into(),
             thorough: false,
@@ -93,7 +97,35 @@ impl Request {
         !self.thorough && self.point.is_none()
     }
 
+    /// Returns whether to test a `kind` of message that leads to `jobs`. `None` means that only a control
+    /// run can tell its jobs.
+    pub(crate) fn selects_kind(&self, kind: Option<&String>, jobs: Option<&[&String]>) -> bool {
+        let matches = |name: &String| {
+            Some(name) == kind || jobs.map_or(!is_sample(name), |jobs| jobs.contains(&name))
+        };
+        self.job_names.is_empty() || self.job_names.iter().any(matches)
+    }
+
     pub(crate) fn selects(&self, role: &RoleName) -> bool {
         self.processes.is_empty() || self.processes.contains(role)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_sample_selects_nothing_else() {
+        let only = |name: &str| Request {
+            job_names: vec![name.to_owned()],
+            ..Request::new(String::new(), PathBuf::new())
+        };
+        let [job, sample] = ["ship", "ship#1"].map(str::to_owned);
+        assert!(only("ship").selects_kind(Some(&sample), Some(&[&job])));
+        assert!(only("ship").selects_kind(None, None));
+        assert!(only("ship#1").selects_kind(Some(&sample), None));
+        assert!(!only("ship#1").selects_kind(None, None));
+        assert!(!only("ship#2").selects_kind(Some(&sample), Some(&[&job])));
     }
 }

@@ -25,11 +25,12 @@ use crate::judge::horizon::{Age, Drift};
 use crate::model::coverage::Coverage;
 use crate::model::error::ExploreError;
 use crate::model::flow::FlowCall;
+use crate::model::jobs::{JobCoverage, SkippedSample};
 use crate::model::point::Load;
 use crate::model::trace::GeneratedNames;
 use crate::observe::control::Controls;
 use crate::observe::serial::{FaultFree, Serial, run_serial};
-use crate::plan::kinds;
+use crate::plan::{can_meet, job_of, kinds};
 use crate::system::deployment::Context;
 
 /// With more messages than this, only some of their orders are run.
@@ -51,6 +52,8 @@ pub(crate) struct Baseline {
     /// See [`Controls::afterward`].
     pub(crate) afterward: Vec<AnsweredCall>,
     pub(crate) workloads: BTreeMap<Load, Workload>,
+    /// It does not have the explored jobs yet.
+    pub(crate) jobs: JobCoverage,
     /// The workloads of the race tests. Their controls run when the first test needs them.
     races: BTreeMap<Load, OnceLock<Result<Workload, ExploreError>>>,
 }
@@ -63,6 +66,8 @@ pub(crate) struct Workload {
     pub(crate) runs: Vec<FaultFree>,
     pub(crate) pace: Pace,
     expected: Expected,
+    /// A sample has its own, because a filter knows the rows from before the work.
+    filter: Arc<Filter>,
     /// The states that are correct according to further control runs.
     refined: OnceLock<Result<Vec<Expected>, ExploreError>>,
     with_follow_up: OnceLock<Result<Box<Self>, ExploreError>>,
@@ -77,20 +82,11 @@ pub(crate) struct Workload {
 impl Baseline {
     pub(crate) async fn new(context: &Context, controls: Controls) -> Result<Self, ExploreError> {
         let manifest = context.manifest();
-        let first = controls.fault_free.values().flatten().next();
-        let first = first.expect("there is at least one workload");
-        let (unknown, known) = Filter::unknown(&manifest.explore.ignore, &first.state);
-        let is_queue = |name: &str| {
-            manifest
-                .queues()
-                .any(|(of, queue)| name == format!("{of}/{queue}"))
+        let mut failed = controls.failed;
+        let Some(first) = controls.fault_free.values().flatten().next() else {
+            return Err(ExploreError::NoUsableSample(skipped(manifest, &failed)));
         };
-        if let Some(name) = unknown.into_iter().find(|name| !is_queue(name)) {
-            return Err(ExploreError::UnknownIgnore {
-                name: name.clone(),
-                nearest: nearest(name, known.iter().map(String::as_str)),
-            });
-        }
+        check_ignored(manifest, &first.state)?;
         let libraries = libraries(manifest);
         let calls: Vec<_> = controls
             .fault_free
@@ -103,32 +99,51 @@ impl Baseline {
         let keys = queue_bookkeeping.iter().filter(|entry| entry.contains('/'));
         let prefixed = keys.map(|key| key.replacen('/', "/db*:", 1));
         let ignore: Vec<String> = ignore.cloned().chain(prefixed).collect();
-        let worked: Vec<_> = controls
+        let filter_for = |worked: &[&State]| {
+            Arc::new(Filter::new(
+                &ignore,
+                &controls.idle,
+                &controls.restarted,
+                worked,
+            ))
+        };
+        let actions = controls
             .fault_free
-            .values()
-            .map(|runs| &runs[0].state)
-            .collect();
-        let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &worked);
-        let filter = Arc::new(filter);
+            .iter()
+            .filter(|(load, _)| !load.is_sample());
+        let mut worked: Vec<_> = actions.map(|(_, runs)| &runs[0].state).collect();
+        if worked.is_empty() {
+            worked.push(&first.state);
+        }
+        let filter = filter_for(&worked);
         let mut workloads = BTreeMap::new();
         let mut generated_names = GeneratedNames::default();
         for (load, runs) in controls.fault_free {
-            // A failing job must not become the expected state, or a test that fails alike would
-            // pass.
-            check_job(manifest, &load, &runs, &controls.idle_exceptions)?;
             generated_names.learn([&runs[0].calls, &runs[1].calls], &context.routine.borrow());
-            let orders = orders(load.messages);
-            let mut workload = Workload::new(context, &filter, (load.clone(), orders), runs)?;
-            if workload.expected.is_in_doubt() {
-                workload.expected = workload.sample_more(context, &filter).await?;
+            let filter = if load.is_sample() {
+                filter_for(&[&runs[0].state])
+            } else {
+                Arc::clone(&filter)
+            };
+            match Workload::checked(context, &filter, &load, runs, &controls.idle_exceptions).await
+            {
+                Ok(workload) => drop(workloads.insert(load, workload)),
+                Err(error) if load.is_sample() => failed.push((load, error)),
+                Err(error) => return Err(error),
             }
-            workloads.insert(load, workload);
+        }
+        // A kind needs the workloads of all faults.
+        workloads.retain(|load, _| failed.iter().all(|(other, _)| other.kind != load.kind));
+        let skipped = skipped(manifest, &failed);
+        if workloads.is_empty() {
+            return Err(ExploreError::NoUsableSample(skipped));
         }
         check_effects(manifest, &workloads)?;
         let kinds = kinds(manifest);
         let pairs = kinds
             .iter()
-            .flat_map(|kind| kinds.iter().map(move |other| (kind, other)));
+            .flat_map(|kind| kinds.iter().map(move |other| (kind, other)))
+            .filter(|(kind, other)| can_meet(kind.as_ref(), other.as_ref()));
         let races = pairs.map(|(kind, other)| {
             let load = Load {
                 kind: kind.clone(),
@@ -155,6 +170,11 @@ impl Baseline {
             afterward: controls.afterward,
             workloads,
             races: races.collect(),
+            jobs: JobCoverage {
+                registered: controls.registered_jobs,
+                skipped,
+                ..JobCoverage::default()
+            },
         })
     }
 
@@ -169,9 +189,11 @@ impl Baseline {
             return Ok(&self.workloads[load]);
         };
         let run_controls = || {
-            let paces = self.workloads.values().map(|workload| workload.pace);
-            let slowest = paces
-                .max_by_key(|pace| pace.longest_pause)
+            let slowest = self
+                .workloads
+                .values()
+                .filter(|workload| can_meet(workload.load.kind.as_ref(), load.kind.as_ref()))
+                .max_by_key(|workload| workload.pace.longest_pause)
                 .expect("there is a workload");
             let runs = if let Some(runs) = self.known_race_runs(load) {
                 runs
@@ -188,14 +210,15 @@ impl Baseline {
                     .flat_map(|workload| workload.runs[0].late.clone());
                 let runs = [0, 1].map(|variant| Serial {
                     late: late.clone().collect(),
-                    ..Serial::new(load, variant, slowest.control_observe())
+                    ..Serial::new(load, variant, slowest.pace.control_observe())
                 });
                 slot.block_on(run_serial(context, &runs))
                     .map_err(RehearsalError::Thread)??
             };
-            let workload = Workload::new(context, &self.filter, (load.clone(), orders(2)), runs)?;
+            let workload =
+                Workload::new(context, &slowest.filter, (load.clone(), orders(2)), runs)?;
             Ok(Workload {
-                pace: slowest,
+                pace: slowest.pace,
                 ..workload
             })
         };
@@ -263,6 +286,26 @@ impl Baseline {
 }
 
 impl Workload {
+    /// Derives a workload from its first two runs, if they show a job that works.
+    async fn checked(
+        context: &Context,
+        filter: &Arc<Filter>,
+        load: &Load,
+        runs: Vec<FaultFree>,
+        idle: &[StackTrace],
+    ) -> Result<Self, ExploreError> {
+        // A failing job must not become the expected state, or a test that fails alike would pass.
+        check_job(context.manifest(), load, &runs, idle)?;
+        let mut workload = Self::new(context, filter, (load.clone(), orders(load.messages)), runs)?;
+        if workload.expected.is_in_doubt() {
+            workload.expected = workload.sample_more(context).await?;
+        }
+        if load.is_sample() && !workload.expected.has_effect() {
+            return Err(ExploreError::NoEffect(kind_name(context.manifest(), load)));
+        }
+        Ok(workload)
+    }
+
     fn new(
         context: &Context,
         filter: &Arc<Filter>,
@@ -278,6 +321,7 @@ impl Workload {
             },
             expected: expected(filter, &runs.iter().collect::<Vec<_>>())?,
             runs,
+            filter: Arc::clone(filter),
             refined: OnceLock::new(),
             with_follow_up: OnceLock::new(),
             twice: OnceLock::new(),
@@ -290,7 +334,6 @@ impl Workload {
     pub(crate) fn with_follow_up(
         &self,
         context: &Context,
-        filter: &Arc<Filter>,
         slot: &Slot,
     ) -> Result<&Self, &ExploreError> {
         let run_controls = || {
@@ -316,7 +359,7 @@ impl Workload {
                 messages,
                 ..self.load.clone()
             };
-            let workload = Self::new(context, filter, (load, orders), runs)?;
+            let workload = Self::new(context, &self.filter, (load, orders), runs)?;
             Ok(Box::new(Self {
                 has_follow_up: true,
                 ..workload
@@ -327,12 +370,7 @@ impl Workload {
 
     /// Returns the state after two whole submissions of the only message. The first call runs its
     /// controls. If they do not pass, the system does not allow such a repeat.
-    pub(crate) fn submitted_twice(
-        &self,
-        context: &Context,
-        filter: &Arc<Filter>,
-        slot: &Slot,
-    ) -> Option<&Expected> {
+    pub(crate) fn submitted_twice(&self, context: &Context, slot: &Slot) -> Option<&Expected> {
         let run_controls = || {
             let runs = [0, 1].map(|variant| Serial {
                 // A client repeats its request at once, and not after the next periodic run.
@@ -340,7 +378,7 @@ impl Workload {
                 ..self.serial(&[1, 1], variant)
             });
             let runs = slot.block_on(run_serial(context, &runs)).ok()?.ok()?;
-            expected(filter, &[&runs[0], &runs[1]]).ok()
+            expected(&self.filter, &[&runs[0], &runs[1]]).ok()
         };
         self.twice.get_or_init(run_controls).as_ref()
     }
@@ -408,14 +446,9 @@ impl Workload {
 
     /// Runs further controls, unless another test has already done so. Their results then apply to
     /// all tests.
-    pub(crate) fn refine(
-        &self,
-        context: &Context,
-        filter: &Arc<Filter>,
-        slot: &Slot,
-    ) -> Result<(), &ExploreError> {
+    pub(crate) fn refine(&self, context: &Context, slot: &Slot) -> Result<(), &ExploreError> {
         let refined = self.refined.get_or_init(|| {
-            let refined = slot.block_on(self.run_more_controls(context, filter));
+            let refined = slot.block_on(self.run_more_controls(context));
             match refined.map_err(RehearsalError::Thread)? {
                 // The system is not even reliable without faults, so the differences are reported.
                 Err(error) if !error.is_harness_error() => Ok(vec![self.expected.clone()]),
@@ -440,11 +473,7 @@ impl Workload {
     }
 
     /// Derives the expected state from as many more runs as it takes to remove any doubt.
-    async fn sample_more(
-        &self,
-        context: &Context,
-        filter: &Arc<Filter>,
-    ) -> Result<Expected, ExploreError> {
+    async fn sample_more(&self, context: &Context) -> Result<Expected, ExploreError> {
         let mut runs = self.runs.clone();
         let mut sampled = self.expected.clone();
         // No other control run has these variants, so the directories are unique.
@@ -453,17 +482,13 @@ impl Workload {
                 let more = variants.map(|variant| self.serial(&self.orders[0], variant));
                 // Copies of a snapshot would repeat its random values.
                 runs.extend(run_serial(&context.careful(), &more).await?);
-                sampled = expected(filter, &runs.iter().collect::<Vec<_>>())?;
+                sampled = expected(&self.filter, &runs.iter().collect::<Vec<_>>())?;
             }
         }
         Ok(sampled)
     }
 
-    async fn run_more_controls(
-        &self,
-        context: &Context,
-        filter: &Arc<Filter>,
-    ) -> Result<Vec<Expected>, ExploreError> {
+    async fn run_more_controls(&self, context: &Context) -> Result<Vec<Expected>, ExploreError> {
         let serial = |order: &Vec<u32>, variant| self.serial(order, variant);
         let first = &self.orders[0];
         let orders = &self.orders[1..];
@@ -472,7 +497,7 @@ impl Workload {
         // The new runs come first, because `expected` takes the state after the extra message from
         // the first run.
         let runs: Vec<&FaultFree> = more.iter().chain(&self.runs).collect();
-        let mut all = vec![expected(filter, &runs)?];
+        let mut all = vec![expected(&self.filter, &runs)?];
         let runs: Vec<Serial> = orders.iter().map(|order| serial(order, 2)).collect();
         let runs = orders.iter().zip(run_serial(context, &runs).await?);
         // An order that ends in another state needs a second run to show what varies.
@@ -480,7 +505,7 @@ impl Workload {
         let (again, runs): (Vec<_>, Vec<_>) =
             runs.map(|(order, run)| (serial(order, 3), run)).unzip();
         for (run, again) in runs.iter().zip(run_serial(context, &again).await?) {
-            all.push(expected(filter, &[run, &again])?);
+            all.push(expected(&self.filter, &[run, &again])?);
         }
         if self.load.is_race && self.has_late_work() {
             // If a late call is held, the first message is nearly finished when the second comes.
@@ -490,11 +515,11 @@ impl Workload {
                     ..serial(order, variant)
                 });
                 let runs = run_serial(context, &runs).await?;
-                all.push(expected(filter, &[&runs[0], &runs[1]])?);
+                all.push(expected(&self.filter, &[&runs[0], &runs[1]])?);
             }
         }
         if self.has_follow_up {
-            all.extend(self.run_with_new_instance(context, filter, &all[0]).await?);
+            all.extend(self.run_with_new_instance(context, &all[0]).await?);
         }
         Ok(all)
     }
@@ -504,7 +529,6 @@ impl Workload {
     async fn run_with_new_instance(
         &self,
         context: &Context,
-        filter: &Arc<Filter>,
         usual: &Expected,
     ) -> Result<Option<Expected>, ExploreError> {
         let runs = [4, 5].map(|variant| Serial {
@@ -519,8 +543,34 @@ impl Workload {
         let has = |kind| differences.iter().any(|difference| difference.kind == kind);
         let adds_records = (has(DifferenceKind::Unexpected) || has(DifferenceKind::Duplicate))
             && !has(DifferenceKind::Missing);
-        let expected = expected(filter, &[&runs[0], &runs[1]]).ok();
+        let expected = expected(&self.filter, &[&runs[0], &runs[1]]).ok();
         Ok(expected.filter(|_| adds_records))
+    }
+}
+
+fn skipped(manifest: &Manifest, failed: &[(Load, ExploreError)]) -> Vec<SkippedSample> {
+    let samples = failed.iter().map(|(load, error)| SkippedSample {
+        name: kind_name(manifest, load),
+        job: job_of(manifest, load.kind.as_ref()).cloned(),
+        reason: error.describe_for_sample(),
+    });
+    samples.collect()
+}
+
+/// Fails if an entry of `explore.ignore` names nothing in `state`.
+fn check_ignored(manifest: &Manifest, state: &State) -> Result<(), ExploreError> {
+    let (unknown, known) = Filter::unknown(&manifest.explore.ignore, state);
+    let is_queue = |name: &str| {
+        manifest
+            .queues()
+            .any(|(of, queue)| name == format!("{of}/{queue}"))
+    };
+    match unknown.into_iter().find(|name| !is_queue(name)) {
+        Some(name) => Err(ExploreError::UnknownIgnore {
+            name: name.clone(),
+            nearest: nearest(name, known.iter().map(String::as_str)),
+        }),
+        None => Ok(()),
     }
 }
 
@@ -534,8 +584,8 @@ fn kind_name(manifest: &Manifest, load: &Load) -> String {
         .to_owned()
 }
 
-/// Fails if the job of `load` fails in its two fault-free `runs`, and is not meant to.
-fn check_job(
+/// Fails if the job of `load` fails in its fault-free `runs`, and is not meant to.
+pub(crate) fn check_job(
     manifest: &Manifest,
     load: &Load,
     runs: &[FaultFree],
@@ -549,8 +599,15 @@ fn check_job(
     let mut signs: Vec<String> = dead_letters
         .map(|queue| format!("its message moved to the dead-letter queue `{queue}`"))
         .collect();
-    let exception = symptoms.exception_of_job(&runs[1].symptoms, idle);
-    signs.extend(exception.map(|trace| trace.explain(manifest, calls)));
+    let exception = symptoms.exception_of_job(&runs[runs.len() - 1].symptoms, idle);
+    signs.extend(exception.map(|trace| {
+        // A list of a hundred job types has room for one line each.
+        if load.is_sample() {
+            trace.headline().to_owned()
+        } else {
+            trace.explain(manifest, calls)
+        }
+    }));
     if signs.is_empty() || manifest.explore.may_fail.contains(&kind) {
         return Ok(());
     }
@@ -606,7 +663,7 @@ fn orders(count: u32) -> Vec<Vec<u32>> {
 
 /// Returns the worker libraries that the manifest names. Another library may use similar keys, so a
 /// preset that was only recognized could hide real differences.
-fn libraries(manifest: &Manifest) -> Vec<(DependencyName, Library)> {
+pub(crate) fn libraries(manifest: &Manifest) -> Vec<(DependencyName, Library)> {
     let named = manifest
         .dependencies
         .iter()

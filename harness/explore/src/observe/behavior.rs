@@ -11,14 +11,16 @@ use tokio::sync::watch;
 
 use crate::model::error::ExploreError;
 use crate::model::flow::Flow;
+use crate::model::jobs::JobCoverage;
 use crate::model::point::Phase;
 use crate::model::request::Request;
+use crate::model::routine::Routine;
 use crate::model::trace::Trace;
 use crate::observe::baseline::{Baseline, Workload};
-use crate::observe::control::run_controls;
+use crate::observe::control::{loads, run_controls};
 use crate::observe::serial::run_with_stacks;
 use crate::observe::sweepers::housekeeping;
-use crate::plan::{TestPlan, kinds, merge_kinds};
+use crate::plan::{TestPlan, job_of, kinds, merge_kinds};
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
 use crate::system::timings::Timings;
@@ -45,6 +47,9 @@ impl Behavior {
         request: &Request,
         interrupt: &Interrupt,
     ) -> Result<Self, ExploreError> {
+        if !environment.manifest().messages.can_be_submitted() {
+            return Err(RehearsalError::NoSubmit.into());
+        }
         let (context, baseline) = find_baseline(environment, request, request.fork, interrupt)?;
         let mut behavior = Self {
             context,
@@ -56,7 +61,18 @@ impl Behavior {
                 .map(|kind| (kind, OnceLock::new()))
                 .collect(),
         };
-        behavior.flows = behavior.find_flows();
+        let mut flows = behavior.find_flows();
+        flows
+            .retain(|flow| request.selects_kind(flow.kind.as_ref(), Some(&behavior.jobs_of(flow))));
+        let is_found = |name: &&String| {
+            flows.iter().any(|flow| {
+                flow.kind.as_ref() == Some(name) || behavior.jobs_of(flow).contains(name)
+            })
+        };
+        if let Some(name) = request.job_names.iter().find(|name| !is_found(name)) {
+            return Err(ExploreError::UnknownJob(name.clone()));
+        }
+        behavior.flows = flows;
         behavior.equivalent_kinds = merge_kinds(environment.manifest(), &mut behavior.flows);
         behavior.context.housekeeping = Arc::new(housekeeping(
             &behavior.baseline.afterward,
@@ -72,6 +88,31 @@ impl Behavior {
         });
         behavior.context.routine = watch::channel(Arc::new(routine)).1;
         Ok(behavior)
+    }
+
+    /// Returns the job types that `flow` runs.
+    fn jobs_of<'a>(&'a self, flow: &'a Flow) -> Vec<&'a String> {
+        let mut jobs: Vec<_> = flow.jobs().collect();
+        // A sample knows its job even if the preset does not. A request may no longer lead to one, though.
+        if jobs.is_empty() && flow.calls.iter().any(|call| call.kind.is_delivery()) {
+            jobs.extend(job_of(self.context.manifest(), flow.kind.as_ref()));
+        }
+        jobs
+    }
+
+    pub(crate) fn job_coverage(&self) -> JobCoverage {
+        let mut coverage = self.baseline.jobs.clone();
+        for flow in &self.flows {
+            for job in self.jobs_of(flow) {
+                coverage
+                    .explored
+                    .entry(job.clone())
+                    .or_default()
+                    .insert(flow.kind.clone());
+            }
+        }
+        coverage.is_selection = !self.context.request.job_names.is_empty();
+        coverage
     }
 
     pub(crate) fn flow_of(&self, kind: Option<&String>) -> &Flow {
@@ -175,13 +216,12 @@ impl Behavior {
     }
 }
 
-/// Runs the first controls. If they fail on forked processes, runs them again on fresh ones.
-fn find_baseline(
+/// Returns a context that knows nothing about the system yet, and the sender for its routine.
+pub(crate) fn new_context(
     environment: &Arc<Environment>,
     request: &Request,
     may_fork: bool,
-    interrupt: &Interrupt,
-) -> Result<(Context, Baseline), ExploreError> {
+) -> (Context, watch::Sender<Arc<Routine>>) {
     let (sender, routine) = watch::channel(Arc::default());
     // A shortcut would change the time that a recovery takes.
     let may_hurry = request.takes_shortcuts() && environment.manifest().limits.recovery.is_none();
@@ -200,10 +240,29 @@ fn find_baseline(
         housekeeping: Arc::default(),
         has_no_sweeper: false,
     };
+    (context, sender)
+}
+
+/// Runs the first controls. If they fail on forked processes, runs them again on fresh ones.
+fn find_baseline(
+    environment: &Arc<Environment>,
+    request: &Request,
+    may_fork: bool,
+    interrupt: &Interrupt,
+) -> Result<(Context, Baseline), ExploreError> {
+    let (context, sender) = new_context(environment, request, may_fork);
+    let loads = loads(&context);
+    if loads.is_empty() {
+        return Err(ExploreError::UnknownJob(request.job_names.join("`, `")));
+    }
     let job_context = context.clone();
     let job = move |slot: &Slot| {
         slot.block_on(async {
-            Baseline::new(&job_context, run_controls(&job_context, &sender).await?).await
+            Baseline::new(
+                &job_context,
+                run_controls(&job_context, &sender, &loads).await?,
+            )
+            .await
         })
     };
     match run_jobs(vec![job], interrupt)?

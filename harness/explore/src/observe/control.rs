@@ -38,7 +38,7 @@ use crate::observe::late::LateWork;
 use crate::observe::serial::{
     FaultFree, Serial, end_all, idle_setup, restart_all, start_all, submit_all,
 };
-use crate::plan::kinds;
+use crate::plan::{job_of, kinds};
 use crate::system::activity::is_started_up;
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
@@ -64,20 +64,25 @@ pub(crate) struct Controls {
     pub(crate) has_recurring_job: bool,
     /// Two fault-free runs for each kind and number of messages.
     pub(crate) fault_free: BTreeMap<Load, Vec<FaultFree>>,
+    /// The samples whose runs did not pass. They do not stop the others.
+    pub(crate) failed: Vec<(Load, ExploreError)>,
+    pub(crate) registered_jobs: BTreeSet<String>,
 }
 
 /// Runs all controls. Sends the routine to `routine` as it becomes known.
 pub(crate) async fn run_controls(
     context: &Context,
     routine: &watch::Sender<Arc<Routine>>,
+    loads: &[Load],
 ) -> Result<Controls, ExploreError> {
     let _timer = context.timings.begin(Part::Controls);
-    let loads = loads(context);
     // The tests have the variant 0, and so can use the snapshots for a second start.
     let setups = [idle_setup("idle", 1), idle_setup("restart", 0)];
-    let first_setups = first_runs(context, &loads[0]).map(|run| run.setup());
+    // A sample can fail to load, which must not take the idle runs with it.
+    let first = loads.iter().take(1).filter(|load| !load.is_sample());
+    let first_setups = first.flat_map(|load| first_runs(context, load).map(|run| run.setup()));
     let mut deployments = start_all(context, setups.into_iter().chain(first_setups)).await?;
-    let controls = observe(context, routine, &loads, &mut deployments).await;
+    let controls = observe(context, routine, loads, &mut deployments).await;
     let ending = deployments
         .into_iter()
         .map(|deployment| deployment.end(Conclusion::Passed, Vec::new()));
@@ -100,7 +105,8 @@ impl From<RehearsalError> for ControlError {
     }
 }
 
-fn loads(context: &Context) -> Vec<Load> {
+/// Returns the workloads that the request may need.
+pub(crate) fn loads(context: &Context) -> Vec<Load> {
     let request = &context.request;
     let counts: BTreeSet<u32> = request
         .fault_kinds
@@ -109,6 +115,10 @@ fn loads(context: &Context) -> Vec<Load> {
         .collect();
     let mut loads = Vec::new();
     for kind in kinds(context.manifest()) {
+        let job = job_of(context.manifest(), kind.as_ref());
+        if !request.selects_kind(kind.as_ref(), job.as_ref().map(std::slice::from_ref)) {
+            continue;
+        }
         loads.extend(counts.iter().map(|count| Load {
             kind: kind.clone(),
             messages: *count,
@@ -161,7 +171,7 @@ async fn observe(
         .iter()
         .flat_map(|deployment| deployment.calls().running.clone());
     let other_starts = RefCell::new(starts.collect());
-    let mut first = Some(deployments.split_off(2));
+    let mut first = Some(deployments.split_off(2)).filter(|first| !first.is_empty());
     let observer = Observer {
         context,
         routine,
@@ -192,12 +202,20 @@ async fn observe(
         () = observer.keep_learning() => unreachable!("the loop never ends"),
         done = futures::future::join(observer.restart(), workloads.collect::<Vec<_>>()) => done,
     };
-    let results: Result<Vec<_>, _> = results.into_iter().flatten().collect();
-    let results = results.map_err(ControlError::Workload)?;
+    let mut fault_free = BTreeMap::new();
+    let mut failed = Vec::new();
+    for (load, result) in loads.iter().cloned().zip(results) {
+        match result {
+            Some(Ok(runs)) => drop(fault_free.insert(load, runs)),
+            Some(Err(error)) if load.is_sample() => failed.push((load, error)),
+            Some(Err(error)) => return Err(ControlError::Workload(error)),
+            None => {}
+        }
+    }
     let mut restarted = restarted?;
     observer.catch_up().await;
     idle.push(observer.idle.state().await?);
-    if results.iter().any(|runs| !runs[0].late.is_empty()) {
+    if fault_free.values().any(|runs| !runs[0].late.is_empty()) {
         // The expected states are this old too.
         restarted.push(observer.restart.state().await?);
     }
@@ -212,7 +230,13 @@ async fn observe(
         startup,
         afterward: observer.afterward.into_inner(),
         has_recurring_job: !observer.aging.into_inner().pending.is_empty(),
-        fault_free: loads.iter().cloned().zip(results).collect(),
+        fault_free,
+        failed,
+        registered_jobs: deployments[0]
+            .rehearsal()
+            .client()
+            .registered_jobs()
+            .await?,
     })
 }
 
@@ -323,7 +347,7 @@ impl Observer<'_> {
         }
         let result = self.run_pair(load, started).await;
         self.has_failed
-            .update(|has_failed| has_failed || result.is_err());
+            .update(|has_failed| has_failed || result.is_err() && !load.is_sample());
         Some(result)
     }
 

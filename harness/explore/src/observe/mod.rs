@@ -4,5 +4,6 @@ pub(crate) mod baseline;
 pub(crate) mod behavior;
 pub(crate) mod control;
 pub(crate) mod late;
+pub(crate) mod replay;
 pub(crate) mod serial;
 pub(crate) mod sweepers;

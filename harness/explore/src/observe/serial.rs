@@ -122,6 +122,8 @@ pub(crate) struct Setup {
     messages: u32,
     variant: u8,
     has_stacks: bool,
+    /// Whether to keep whole calls and replies.
+    pub(crate) is_recorded: bool,
 }
 
 pub(crate) fn idle_setup(name: &str, variant: u8) -> Setup {
@@ -131,6 +133,7 @@ pub(crate) fn idle_setup(name: &str, variant: u8) -> Setup {
         messages: 0,
         variant,
         has_stacks: false,
+        is_recorded: false,
     }
 }
 
@@ -262,6 +265,7 @@ impl Serial {
             messages: self.count() + self.extra,
             variant: self.variant,
             has_stacks: false,
+            is_recorded: false,
         }
     }
 
@@ -450,6 +454,9 @@ impl Client<'_> {
 async fn start(context: &Context, setup: &Setup) -> Result<Deployment, RehearsalError> {
     let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
     plan.set_delivery_order(DeliveryOrder::Serial);
+    if setup.is_recorded {
+        plan.enable_recording();
+    }
     if setup.has_stacks {
         plan.enable_stacks();
     }
@@ -460,6 +467,7 @@ async fn start(context: &Context, setup: &Setup) -> Result<Deployment, Rehearsal
     context
         .start(&setup.name, &title, (&plan, &setup.load))
         .await
+        .map(Deployment::into_control)
 }
 
 async fn wait_for_snapshot(context: &Context) {

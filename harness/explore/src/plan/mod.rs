@@ -18,6 +18,7 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::normalized::Signature;
 use rehearsal_engine::rehearsal::Plan;
 use rehearsal_manifest::protocol::ReceiveMode;
+use rehearsal_manifest::sample::is_sample;
 use rehearsal_manifest::{Manifest, OPERATOR, Submit};
 use rehearsal_run::Shard;
 use serde::{Deserialize, Serialize};
@@ -224,7 +225,28 @@ pub(crate) fn kinds(manifest: &Manifest) -> Vec<Option<String>> {
         .iter()
         .filter(|(_, kind)| kind.kills.is_none());
     let kinds: Vec<_> = kinds.map(|(name, _)| Some(name.clone())).collect();
-    if kinds.len() > 1 { kinds } else { vec![None] }
+    let has_samples = kinds.iter().flatten().any(|kind| is_sample(kind));
+    if kinds.len() > 1 || has_samples {
+        kinds
+    } else {
+        vec![None]
+    }
+}
+
+/// Returns the job for which `kind` was saved, if it is a sample.
+pub(crate) fn job_of<'m>(manifest: &'m Manifest, kind: Option<&String>) -> Option<&'m String> {
+    manifest
+        .messages
+        .submit_of(Some(kind?))
+        .sample()?
+        .head
+        .job
+        .as_ref()
+}
+
+/// Returns whether two kinds can run in one rehearsal. A sample needs its own rows.
+pub(crate) fn can_meet(one: Option<&String>, other: Option<&String>) -> bool {
+    one == other || !one.into_iter().chain(other).any(|kind| is_sample(kind))
 }
 
 /// Removes the flows of the kinds that differ from an earlier kind only in their content, and cause
@@ -236,6 +258,8 @@ pub(crate) fn merge_kinds(manifest: &Manifest, flows: &mut Vec<Flow>) -> Vec<Str
             .as_ref()
             .map(|name| &manifest.messages.kinds[name]);
         kind.is_some_and(|kind| kind.submit.is_none() && kind.content.is_some())
+// Without a name, equal calls could come from different jobs.
+|| flow.kind.as_deref().is_some_and(is_sample) && flow.jobs().next().is_some()
     };
     let (mut kept, mut merged): (Vec<Flow>, Vec<String>) = Default::default();
     for flow in flows.drain(..) {
@@ -609,7 +633,10 @@ impl Planner<'_> {
         let is_in_doubt =
             |point: &CrashPoint| (traces.has_files || request.thorough) && is_work(flow, point);
         let mut tests = Vec::new();
-        for other in flows {
+        for other in flows
+            .iter()
+            .filter(|other| can_meet(flow.kind.as_ref(), other.kind.as_ref()))
+        {
             let holds = points.clone().filter(|point| {
                 is_in_doubt(point)
                     || is_hold(flow, point, other)

@@ -36,6 +36,9 @@ pub struct AcceptedFindings {
     effects: BTreeSet<Effect>,
     /// The entries of `explore.ignore`.
     ignored: BTreeSet<String>,
+    /// The job types that never ran.
+    #[serde(default)]
+    untested: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -153,6 +156,8 @@ pub enum Status {
     New,
     /// An effect is no longer compared, or a fault is no longer tested.
     Unchecked,
+    /// A job type never ran, and that is not accepted.
+    Untested,
     Known,
     /// An accepted finding no longer occurs.
     Fixed,
@@ -160,11 +165,19 @@ pub enum Status {
     Note,
 }
 
+impl Status {
+    /// Returns whether the gate fails because the exploration has not looked at something.
+    pub fn is_blind_spot(self) -> bool {
+        matches!(self, Self::Unchecked | Self::Untested)
+    }
+}
+
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::New => "new",
             Self::Unchecked => "no longer checked",
+            Self::Untested => "untested",
             Self::Known => "known",
             Self::Fixed => "fixed",
             Self::Note => "note",
@@ -248,6 +261,14 @@ impl AcceptedFindings {
             .lines
             .extend(effects.into_iter().map(|(_, status, text)| (status, text)));
         result.lines.extend(self.check_tested(run));
+        for (job, reason) in run.plan.coverage.jobs.untested() {
+            if !self.untested.contains(job) {
+                result.lines.push((
+                    Status::Untested,
+                    format!("the job `{job}` never ran: {reason}"),
+                ));
+            }
+        }
         result.lines.sort_by_key(|(status, _)| *status);
         result
     }
@@ -437,6 +458,14 @@ impl AcceptedFindings {
         }
         self.tested.retain(|_, triggers| !triggers.is_empty());
         self.effects.clone_from(&run.plan.coverage.effects.changed);
+        self.untested = run
+            .plan
+            .coverage
+            .jobs
+            .untested()
+            .into_keys()
+            .map(str::to_owned)
+            .collect();
         self.ignored = run.plan.coverage.ignored.iter().cloned().collect();
     }
 }
@@ -566,6 +595,16 @@ impl AcceptedFile for AcceptedFindings {
             .iter()
             .map(|entry| format!("  - {}", scalar(entry)));
         section("ignored", "[]", ignored.collect());
+        if !self.untested.is_empty() {
+            section(
+                "untested",
+                "[]",
+                self.untested
+                    .iter()
+                    .map(|job| format!("  - {}", scalar(job)))
+                    .collect(),
+            );
+        }
         text
     }
 }
@@ -871,5 +910,26 @@ mod tests {
             let after = explored(calls, &[(kind, "t.a"), (kind, "t.b")]);
             assert_eq!(after.compared_with(&before), expected, "{calls}");
         }
+    }
+
+    #[test]
+    fn a_job_that_never_ran_fails_until_it_is_accepted() {
+        let mut plan = TestPlan::default();
+        plan.coverage.jobs.registered.insert("refund".to_owned());
+        let run = GatedRun {
+            plan: &plan,
+            outcomes: &[],
+            faults: &[],
+            processes: &[],
+            every: false,
+        };
+        let mut accepted = AcceptedFindings::default();
+        assert_eq!(
+            accepted.check(&run).with_status(Status::Untested).count(),
+            1
+        );
+        accepted.accept(&run);
+        assert!(accepted.check(&run).lines.is_empty());
+        assert!(accepted.to_yaml().ends_with("untested:\n  - refund\n"));
     }
 }

@@ -14,7 +14,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_manifest::presets::Shape;
 use rehearsal_run::accepted::{FileError, write_file};
-use rehearsal_run::finding::{Fact, FindingReport};
+use rehearsal_run::finding::{Fact, FindingReport, JobReport};
 use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
 use crate::compare::{describe_all, ignore_hint};
@@ -92,6 +92,14 @@ impl Rerun {
         {
             let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
             arguments.extend(["--fault".to_owned(), faults.join(",")]);
+        }
+        // This spares the control runs of all other samples.
+        if let Some(sample) = test
+            .kind
+            .as_ref()
+            .filter(|kind| rehearsal_manifest::sample::is_sample(kind))
+        {
+            arguments.extend(["--job".to_owned(), sample.clone()]);
         }
         arguments.extend(options.iter().cloned());
         command_line("explore", &arguments)
@@ -245,6 +253,80 @@ impl Summary<'_> {
             .map(|finding| self.report(finding))
             .collect();
         reports.sort_by_key(|report| report.verdict == Exit::Passed);
+        reports
+    }
+
+    /// Describes each job type, with the most `findings` first and those that never ran last.
+    pub fn jobs(&self, findings: &[FindingReport]) -> Vec<JobReport> {
+        let coverage = &self.plan.coverage;
+        let mut reports = Vec::new();
+        for (name, kinds) in &coverage.jobs.explored {
+            let is_own = |outcome: &&Outcome| kinds.contains(&outcome.test.kind);
+            let mut marks: BTreeMap<FaultKind, Vec<Mark>> = self
+                .plan
+                .tests
+                .iter()
+                .map(|test| (test.fault, Vec::new()))
+                .collect();
+            for outcome in self
+                .singles()
+                .filter(is_own)
+                .filter(|outcome| outcome.mark != Mark::Unreached)
+            {
+                marks
+                    .entry(outcome.test.fault)
+                    .or_default()
+                    .push(outcome.mark);
+            }
+            let faults_where = |condition: fn(&[Mark]) -> bool| -> Vec<String> {
+                marks
+                    .iter()
+                    .filter(|(_, marks)| condition(marks))
+                    .map(|(fault, _)| fault.to_string())
+                    .collect()
+            };
+            let effects = coverage
+                .effects
+                .changed
+                .iter()
+                .filter(|effect| kinds.contains(&effect.kind));
+            let concerns_job = |index: &usize| {
+                findings[*index]
+                    .tests
+                    .iter()
+                    .any(|test| is_own(&&self.outcomes[*test]))
+            };
+            reports.push(JobReport {
+                name: name.clone(),
+                effects: Vec::from_iter(
+                    effects
+                        .map(|effect| effect.state.clone())
+                        .collect::<BTreeSet<_>>(),
+                ),
+                survived: faults_where(|marks| {
+                    !marks.is_empty() && marks.iter().all(|mark| *mark == Mark::Survived)
+                }),
+                findings: (0..findings.len()).filter(concerns_job).collect(),
+                untested: faults_where(|marks| {
+                    !marks
+                        .iter()
+                        .any(|mark| *mark == Mark::Survived || mark.is_failure())
+                })
+                .join(", "),
+            });
+        }
+        reports.sort_by_key(|report| std::cmp::Reverse(report.findings.len()));
+        reports.extend(
+            coverage
+                .jobs
+                .untested()
+                .into_iter()
+                .map(|(name, reason)| JobReport {
+                    name: name.to_owned(),
+                    untested: format!("never ran: {reason}"),
+                    ..JobReport::default()
+                }),
+        );
         reports
     }
 
@@ -422,7 +504,7 @@ impl Summary<'_> {
         }
         let _ = writeln!(
             text,
-            "coverage {} · {:.2} s · {} per minute",
+            "coverage: {} · {:.2} s · {} per minute",
             self.coverage(),
             duration.as_secs_f64(),
             plural(tests_per_minute(tested, duration), "test"),
@@ -433,7 +515,7 @@ impl Summary<'_> {
         text
     }
 
-    /// Says how many crash points were tested. Gives a percentage only if nothing else is missing.
+    /// Says how many job types and crash points were tested.
     pub fn coverage(&self) -> String {
         let points = |test: &TestCase| 1 + test.merged.len();
         let all = self.plan.points();
@@ -445,15 +527,16 @@ impl Summary<'_> {
             tests if tests < all => format!(", merged into {}", plural(tests, "test")),
             _ => String::new(),
         };
+        let jobs = self.plan.coverage.jobs.count();
         let is_partial = |outcome: &Outcome| outcome.follow_up == Some(FollowUp::Skipped);
         if self.plan.coverage.is_complete() && !self.outcomes.iter().any(is_partial) {
-            format!(
-                "{} % ({covered} of {all} crash points{merged})",
-                percent(covered, all)
-            )
+            format!("{jobs}; {covered} of {all} crash points{merged}")
         } else {
             // The total leaves out whatever could not be planned, so it would be misleading.
-            format!("incomplete ({} tested)", plural(covered, "crash point"))
+            format!(
+                "{jobs}; incomplete ({} tested)",
+                plural(covered, "crash point")
+            )
         }
     }
 }
@@ -585,10 +668,6 @@ fn describe_history(outcome: &Outcome, with_excerpt: bool) -> String {
 fn tests_per_minute(tested: usize, duration: Duration) -> usize {
     let millis = usize::try_from(duration.as_millis()).unwrap_or(usize::MAX);
     tested.saturating_mul(60_000) / millis.max(1)
-}
-
-fn percent(part: usize, whole: usize) -> usize {
-    (part * 100).checked_div(whole).unwrap_or_default()
 }
 
 fn format_mark(mark: Mark) -> String {

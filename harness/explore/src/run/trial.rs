@@ -184,11 +184,10 @@ struct Start<'a> {
 
 impl<'a> Trial<'a> {
     pub(crate) fn run(&self, slot: &Slot) -> Result<TrialResult, RehearsalError> {
-        let filter = &self.baseline.filter;
         // The controls come first, because the running test compares its state with theirs.
         let with_follow_up = self
             .needs_follow_up()
-            .then(|| self.workload.with_follow_up(self.context, filter, slot));
+            .then(|| self.workload.with_follow_up(self.context, slot));
         let rehearsed = slot.block_on(self.rehearse(slot, with_follow_up.and_then(Result::ok)));
         let (observed, ended) = rehearsed.map_err(RehearsalError::Thread)??;
         let mut result = TrialResult {
@@ -271,7 +270,7 @@ impl<'a> Trial<'a> {
                 workload.learn_drift(age, self.context, slot)?;
             }
             if workload.could_explain(&settled.compare()) {
-                workload.refine(self.context, &self.baseline.filter, slot)?;
+                workload.refine(self.context, slot)?;
             }
             Ok::<_, &ExploreError>(())
         };
@@ -307,9 +306,7 @@ impl<'a> Trial<'a> {
             // A second submission cannot take a request back.
             && !recovered.compare().has_request(DifferenceKind::Missing)
         {
-            recovered.twice =
-                self.workload
-                    .submitted_twice(self.context, &self.baseline.filter, slot);
+            recovered.twice = self.workload.submitted_twice(self.context, slot);
             if recovered.compare().differences.is_empty() {
                 let note = "the client repeated its submission, and both took effect; if that is \
                     wrong, set `idempotent: true` under `submit`";
@@ -564,7 +561,10 @@ impl<'a> Trial<'a> {
             .test
             .filter(|test| !test.every && test.fault != FaultKind::Race);
         test.is_some_and(|test| {
-            self.forces_follow_up || test.parts().any(|part| !part.fault.stops_process())
+            // A second copy of a sample works on the same rows, and so shows little.
+            self.forces_follow_up
+                || !self.workload.load.is_sample()
+                    && test.parts().any(|part| !part.fault.stops_process())
         })
     }
 

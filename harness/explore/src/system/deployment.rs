@@ -149,6 +149,7 @@ impl Context {
             housekeeping: Arc::clone(&self.housekeeping),
             has_hurried: Cell::new(false),
             is_race: load.is_race,
+            is_control: false,
             is_repeating: Cell::new(false),
             refusals: RefCell::default(),
             calls: RefCell::default(),
@@ -184,6 +185,8 @@ pub(crate) struct Deployment {
     has_hurried: Cell<bool>,
     /// See [`Load::is_race`].
     is_race: bool,
+    /// Whether this is a control run, which gets no faults.
+    is_control: bool,
     /// Whether the first message races with its own repeat.
     is_repeating: Cell<bool>,
     /// In a race: the status of each message that the system has refused.
@@ -206,6 +209,13 @@ pub(crate) struct Ended {
 }
 
 impl Deployment {
+    pub(crate) fn into_control(self) -> Self {
+        Self {
+            is_control: true,
+            ..self
+        }
+    }
+
     pub(crate) fn rehearsal(&self) -> &Rehearsal {
         &self.rehearsal
     }
@@ -466,6 +476,17 @@ impl Deployment {
                 }
                 return Ok(None);
             }
+            // A saved request cannot adapt, so its repeat is refused if the first attempt took effect.
+            // The state then shows whether the work was finished.
+            let is_sample = self
+                .rehearsal
+                .observer()
+                .submit_of(&message)
+                .sample()
+                .is_some();
+            if is_sample && deadline.is_some() && !is_retryable(status) {
+                return Ok(None);
+            }
             self.wait_for_servers().await?;
             let limit = self.manifest().limits.idle;
             // The limit starts only now, so that the first attempt and a restart do not use it up.
@@ -476,7 +497,9 @@ impl Deployment {
                     format!("the `messages.submit` command failed without a fault: {reason}");
                 return Ok(Some(Rejection { reason, cause }));
             }
-            if !is_retryable(status) || self.now() >= deadline {
+            // Many samples do not fit the deployment, and each would use up the whole limit.
+            let is_hopeless = is_sample && status.is_some() && self.is_control;
+            if !is_retryable(status) || is_hopeless || self.now() >= deadline {
                 return Ok(Some(Rejection {
                     cause,
                     reason: format!("the system did not accept {message}: {reason}"),

@@ -253,7 +253,7 @@ impl FaultPhase<'_> {
             .manifest()
             .messages
             .submit_of(test.kind.as_deref());
-        let is_direct = matches!(submit, Submit::Queue(_));
+        let is_direct = submit.is_direct();
         let holds_first = test.fault.overlaps() || test.fault == FaultKind::Race;
         (injected.rejection, injected.shortfall) = if test.fault == FaultKind::Restart && is_direct
         {
@@ -573,7 +573,11 @@ impl FaultPhase<'_> {
         };
         // A server with one thread cannot answer while it is held. A command can load for longer.
         let patience = match rehearsal.observer().submit_of(&message(test.messages)) {
-            Submit::Request(it) if it.role == hit.incarnation.role => limits.observe,
+            submit @ (Submit::Request(_) | Submit::Sample(_))
+                if submit.role() == Some(&hit.incarnation.role) =>
+            {
+                limits.observe
+            }
             _ => limits.idle,
         };
         let release = async {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rehearsal_core::ids::RunId;
 use rehearsal_core::redact::printable;
 use rehearsal_run::Exit;
-use rehearsal_run::finding::{Fact, FindingReport};
+use rehearsal_run::finding::{Fact, FindingReport, JobReport};
 use serde::Deserialize;
 
 use crate::{
@@ -68,6 +68,8 @@ struct RecordedRun {
     coverage: Option<Vec<Fact>>,
     #[serde(default)]
     findings: Vec<FindingReport>,
+    #[serde(default)]
+    jobs: Vec<JobReport>,
     scenarios: Vec<RecordedScenario>,
 }
 
@@ -88,6 +90,11 @@ impl RecordedResults {
         let sanitize = |text: &mut String| *text = printable(text);
         result.evidence.iter_mut().for_each(Evidence::sanitize);
         result.warnings.iter_mut().for_each(sanitize);
+        result
+            .jobs
+            .iter_mut()
+            .flat_map(JobReport::texts_mut)
+            .for_each(sanitize);
         let facts = result.coverage.iter_mut().flatten();
         facts.map(|fact| &mut fact.text).for_each(sanitize);
         result
@@ -157,6 +164,7 @@ impl RecordedResults {
             warnings: summary.warnings,
             coverage: summary.coverage,
             findings: summary.findings,
+            jobs: summary.jobs,
             scenarios,
             duration: summary.duration,
             directory: directory.to_owned(),

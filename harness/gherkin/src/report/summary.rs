@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RunId;
 use rehearsal_run::Exit;
-use rehearsal_run::finding::{Fact, FindingReport};
+use rehearsal_run::finding::{Fact, FindingReport, JobReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
@@ -51,6 +51,8 @@ struct SummaryFile<'a> {
     coverage: Option<&'a [Fact]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     findings: Option<&'a [FindingReport]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    jobs: Option<&'a [JobReport]>,
     scenarios: Vec<SummaryEntry<'a>>,
 }
 
@@ -122,6 +124,9 @@ impl Summary {
             evidence: result.map_or(&[], |result| &result.evidence),
             warnings: result.map_or(&[], |result| &result.warnings),
             coverage: result.and_then(|result| result.coverage.as_deref()),
+            jobs: result
+                .map(|result| &*result.jobs)
+                .filter(|jobs| !jobs.is_empty()),
             findings: result
                 .filter(|result| result.is_exploration())
                 .map(|result| &*result.findings),

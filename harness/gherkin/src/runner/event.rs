@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_run::Exit;
-use rehearsal_run::finding::{Fact, FindingReport};
+use rehearsal_run::finding::{Fact, FindingReport, JobReport};
 use serde::{Deserialize, Serialize};
 
 use super::outcome::{Evidence, ScenarioOutcome};
@@ -81,6 +81,8 @@ pub struct RunResult {
     pub coverage: Option<Vec<Fact>>,
     /// The findings of an exploration. Their `tests` are indexes into `scenarios`.
     pub findings: Vec<FindingReport>,
+    /// The job types of an exploration.
+    pub jobs: Vec<JobReport>,
 }
 
 impl RunResult {

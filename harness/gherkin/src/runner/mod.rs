@@ -460,6 +460,7 @@ impl<'a> Dispatcher<'a> {
             duration: self.started.elapsed(),
             directory: run.directory.clone(),
             coverage: None,
+            jobs: Vec::new(),
             findings: Vec::new(),
         };
         self.emit(&RunEvent::RunEnded {

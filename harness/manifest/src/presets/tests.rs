@@ -132,6 +132,10 @@ fn the_name_of_a_job_can_be_in_the_reply() {
         .unwrap()
         .library_for("redis")
         .unwrap();
-    let name = library.job_name("17", || "name\nsend-invoice\ndata\n{}\n".to_owned());
+    let name = library.job_name(
+        ["17", "name\nsend-invoice\ndata\n{}\n"]
+            .map(str::to_owned)
+            .into_iter(),
+    );
     assert_eq!(name.as_deref(), Some("send-invoice"));
 }

@@ -198,7 +198,10 @@ impl Exploration {
         test_command: &str,
         interrupt: &Interrupt,
     ) -> Self {
-        let suite = Arc::new(suite);
+        let suite = match suite.with_samples() {
+            Ok(suite) => Arc::new(suite),
+            Err(error) => return Self::invalid(error.to_string()),
+        };
         let started = Instant::now();
         let run = test_target::new_run(target, suite.system(), false);
         let point = std::env::var(POINT_VARIABLE)

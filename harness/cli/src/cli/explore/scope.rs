@@ -29,6 +29,9 @@ pub(super) struct ScopeArguments {
     /// Test only this process (can be repeated)
     #[arg(long, value_name = "PROCESS")]
     process: Vec<String>,
+    /// Test only this job type or sample (can be repeated)
+    #[arg(long, value_name = "NAME")]
+    job: Vec<String>,
     /// Number of messages to submit in each test [default: 1, or 3 for `terminate`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     messages: Option<u32>,
@@ -122,6 +125,17 @@ impl ScopeArguments {
             .collect()
     }
 
+    /// Fails if the gate would take the jobs that `--job` leaves out for removed ones.
+    pub(super) fn check_gate(&self, gate: &super::AcceptArguments) -> Result<(), CommandError> {
+        if self.job.is_empty() || gate.check.is_none() && gate.accept.is_none() {
+            return Ok(());
+        }
+        Err(CommandError::invalid(miette::miette!(
+            help = "use `--shard` to split a gated run",
+            "`--job` cannot be combined with `--check` or `--accept`"
+        )))
+    }
+
     pub(super) fn is_every_time(&self) -> bool {
         self.times == Frequency::Every
     }
@@ -203,6 +217,7 @@ pub(super) fn build_request(
         messages: scope.messages,
         processes,
         fault_kinds,
+        job_names: scope.job.clone(),
         thorough: scope.thorough,
         each_call: false,
         real_time: scope.real_time,

@@ -5,6 +5,21 @@ const ROW = 30, HEAD = 34, MIN_LANE = 96;
 // closed `details` element has no layout.
 const CHARACTER = 6.9;
 
+function renderJobs() {
+  if (!run.jobs.length) return;
+  const link = (index) => make("div", {}, make("a", { href: `#f${index}`, title: run.findings[index].title }, run.findings[index].shape || "other"));
+  const rows = run.jobs.map((job) => make("tr", {},
+    make("th", { scope: "row" }, job.name),
+    make("td", {}, job.effects.join(", ")),
+    make("td", {}, job.survived.join(", ")),
+    make("td", {}, job.findings.map(link)),
+    make("td", {}, withCode(job.untested))));
+  const headings = ["Job", "Effects", "Survived", "Findings", "Not tested"].map((name) => make("th", { scope: "col" }, name));
+  const section = document.getElementById("jobs");
+  section.hidden = false;
+  section.append(make("div", { class: "grid" }, make("table", {}, make("thead", {}, make("tr", {}, headings)), make("tbody", {}, rows))));
+}
+
 function renderFindings() {
   const section = document.getElementById("findings");
   section.hidden = !run.findings.length;

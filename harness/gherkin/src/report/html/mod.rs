@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_run::Exit;
-use rehearsal_run::finding::{Fact, FindingReport};
+use rehearsal_run::finding::{Fact, FindingReport, JobReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts};
@@ -47,6 +47,7 @@ struct PageData<'a> {
     warnings: &'a [String],
     coverage: Option<&'a [Fact]>,
     findings: &'a [FindingReport],
+    jobs: &'a [JobReport],
     noun: &'static str,
     scenarios: Vec<PageScenario<'a>>,
 }
@@ -105,6 +106,7 @@ impl Html {
             warnings: &result.warnings,
             coverage: result.coverage.as_deref(),
             findings: &result.findings,
+            jobs: &result.jobs,
             noun: result.noun(),
             scenarios: scenarios.collect(),
         };

@@ -204,6 +204,7 @@ function handleShortcut(event) {
 }
 
 renderHeader();
+renderJobs();
 renderFindings();
 if (run.coverage) renderExploration();
 renderList();

@@ -65,6 +65,7 @@ fn large_run(directory: &Path) -> (RunInfo, RunResult) {
         scenarios: scenarios.collect(),
         duration: Duration::from_secs(100),
         coverage: None,
+        jobs: Vec::new(),
         findings: Vec::new(),
         directory: directory.to_owned(),
     };

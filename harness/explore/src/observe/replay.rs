@@ -1,0 +1,142 @@
+//! Runs each sample once without faults, so that `rehearse harvest` can tell which are worth exploring.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rehearsal_engine::rehearsal::{Environment, RecordedCall, RehearsalError};
+use rehearsal_run::{Interrupt, Scheduler, Slot};
+
+use crate::judge::health::StackTrace;
+use crate::model::error::ExploreError;
+use crate::model::flow::{CallKind, Flow};
+use crate::model::point::{Load, Phase};
+use crate::model::request::Request;
+use crate::model::trace::{GeneratedNames, Trace};
+use crate::observe::baseline::{check_job, libraries};
+use crate::observe::behavior::{new_context, run_jobs};
+use crate::observe::control::run_controls;
+use crate::observe::serial::{FaultFree, Serial, end_all, start_all, submit_all};
+use crate::system::deployment::Context;
+
+/// What one sample has done on the real deployment.
+pub struct Replay {
+    /// The name of the sample.
+    pub name: String,
+    /// Its jobs and their durable calls, or the reason why it cannot be explored. Two samples with equal
+    /// effects would get much the same tests.
+    pub effects: Result<BTreeSet<String>, String>,
+    /// Its requests to services.
+    pub requests: Vec<RecordedCall>,
+    /// Whether it has used an address or a route that the manifest may lack.
+    pub may_need_stub: bool,
+}
+
+/// Replays the samples with these `names` in parallel, and passes each result to `on_replay`.
+///
+/// # Errors
+/// If the system does not start, or the run is interrupted.
+pub fn replay(
+    environment: &Arc<Environment>,
+    request: &Request,
+    names: &[String],
+    interrupt: &Interrupt,
+    on_replay: &mut dyn FnMut(Replay),
+) -> Result<(), ExploreError> {
+    let (context, routine) = new_context(environment, request, request.fork);
+    let idle_context = context.clone();
+    let observe_idle = move |slot: &Slot| slot.block_on(run_controls(&idle_context, &routine, &[]));
+    let controls = run_jobs(vec![observe_idle], interrupt)?
+        .remove(0)
+        .map_err(RehearsalError::Thread)??;
+    let jobs = names.iter().cloned().map(|name| {
+        let context = context.clone();
+        let idle = controls.idle_exceptions.clone();
+        move |slot: &Slot| slot.block_on(replay_one(&context, name, &idle))
+    });
+    for (_, result) in
+        Scheduler::new(request.jobs, 0).run(jobs.enumerate(), || interrupt.is_raised())
+    {
+        on_replay(result.flatten().map_err(RehearsalError::Thread)?);
+    }
+    if interrupt.is_raised() {
+        Err(ExploreError::Interrupted)
+    } else {
+        Ok(())
+    }
+}
+
+async fn replay_one(context: &Context, name: String, idle: &[StackTrace]) -> Replay {
+    let manifest = context.manifest();
+    let load = Load {
+        kind: Some(name.clone()),
+        messages: 1,
+        ..Load::default()
+    };
+    let mut requests = Vec::new();
+    let rehearsed = async {
+        let run = Serial::new(&load, 0, manifest.limits.observe);
+        let mut setup = run.setup();
+        setup.is_recorded = true;
+        let deployments = start_all(context, std::iter::once(setup)).await?;
+        let results = submit_all(&deployments, &[run]).await;
+        requests = deployments[0].rehearsal().recording().0;
+        let runs = end_all(manifest, deployments, results).await?;
+        check_job(manifest, &load, &runs, idle)?;
+        Ok::<_, ExploreError>(runs)
+    }
+    .await;
+    requests.retain(|recorded| {
+        manifest
+            .dependencies
+            .get(&recorded.call.dependency)
+            .is_some_and(|dependency| dependency.protocol.is_service())
+    });
+    Replay {
+        name,
+        may_need_stub: rehearsed
+            .as_ref()
+            .is_err_and(|error| error.is_harness_error() || !requests.is_empty()),
+        effects: rehearsed
+            .map_err(|error| error.describe_for_sample())
+            .and_then(|runs| effects(context, &runs[0])),
+        requests,
+    }
+}
+
+fn effects(context: &Context, run: &FaultFree) -> Result<BTreeSet<String>, String> {
+    let manifest = context.manifest();
+    let trace = Trace::new(
+        &run.calls,
+        &context.routine(),
+        &GeneratedNames::default(),
+        (Phase::Work, None),
+        1,
+    );
+    let flow = Flow::new(manifest, None, &trace, &run.calls, &libraries(manifest));
+    if !flow
+        .calls
+        .iter()
+        .any(|call| call.kind.is_delivery() || call.kind == CallKind::Enqueue)
+    {
+        return Err(
+            "it leads to no job; the deployment may need the tests' secret key or settings"
+                .to_owned(),
+        );
+    }
+    let durable = flow.calls.iter().filter(|call| match call.kind {
+        CallKind::Read | CallKind::Receive | CallKind::Take => false,
+        // A commit can hold the job's writes too.
+        CallKind::Acknowledge => flow.databases.contains(&call.call.dependency),
+        CallKind::Enqueue => true,
+        _ => !flow.uses_library(&call.call),
+    });
+    let mut effects: BTreeSet<String> = durable
+        .map(|call| format!("{} {}", call.process, call.call.generalized()))
+        .collect();
+    effects.extend(run.state.has_files().then(|| "files".to_owned()));
+    if effects.is_empty() {
+        return Err(ExploreError::NoEffect(String::new()).describe_for_sample());
+    }
+    effects.extend(flow.jobs().cloned());
+    Ok(effects)
+}
