@@ -192,11 +192,7 @@ impl Draft {
             let _ = writeln!(text, "{}", line.replacen("  ", indent, 1));
         }
         if self.submit_gap.is_some() {
-            let _ = writeln!(
-                text,
-                "  submit: {{ command: {} }}",
-                unfinished_command("messages.submit")
-            );
+            text += "  submit: none\n";
         }
         text
     }

@@ -73,7 +73,14 @@ pub(super) fn add(
 /// Submits to the only queue if that is safe to assume, and otherwise leaves a gap. A guessed
 /// request would not be safe, because a redirect to a login page counts as an accepted message.
 fn suggest(draft: &mut Draft) {
-    let api = guess_api(draft).map(|index| &draft.processes[index]);
+    let api = guess_api(draft);
+    // Harvested requests need a process to go to. Only these names leave no doubt that one listens.
+    if let Some(index) =
+        api.filter(|index| ["api", "web"].contains(&draft.processes[*index].name.as_str()))
+    {
+        listen::make_entry_point(draft, index);
+    }
+    let api = api.map(|index| &draft.processes[index]);
     let api = api.filter(|process| process.listens.is_some());
     let has_library = draft
         .dependencies
@@ -103,7 +110,7 @@ fn suggest(draft: &mut Draft) {
         ),
     };
     draft.submit_gap = Some(format!(
-        "replace `messages.submit` with {edit}, or pass `--submit` or `--submit-command`"
+        "run `rehearse harvest`, or replace `messages.submit` with {edit}"
     ));
 }
 

@@ -42,7 +42,7 @@ pub(super) fn init(
     let path = &arguments.manifest;
     let wants_draft = arguments.options.describe_system() || arguments.force || arguments.no_record;
     if arguments.dry_run || path.exists() && !wants_draft {
-        return record(application, arguments, true, console);
+        return record(application, arguments, console);
     }
     let env = std::env::vars().collect();
     let NewManifest {
@@ -63,13 +63,18 @@ pub(super) fn init(
     let mut result = Ok(Exit::Passed);
     let is_recorded = can_start && !arguments.no_record;
     if is_recorded {
-        result = record(application, arguments, gaps.is_empty(), console);
+        result = record(application, arguments, console);
     }
     let mut output = String::new();
     if !gaps.is_empty() {
         output += "\nthe system cannot run until you fill in these gaps:\n";
         for (gap, number) in gaps.iter().zip(1..) {
             let _ = writeln!(output, "{number}. {gap}");
+        }
+        if is_recorded && matches!(result, Ok(Exit::Passed)) {
+            console
+                .print(&(output + "after an edit, run `rehearse init` to complete the manifest\n"));
+            return result;
         }
         output += "then ";
     } else if is_recorded && !matches!(result, Ok(Exit::Passed)) {

@@ -9,7 +9,7 @@ use rehearsal_proxy::checkpoint;
 use rehearsal_sql::{SqlRequest, Statement};
 
 /// The calls, IDs and result of one rehearsal without faults.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct ObservedRun {
     /// The message that each ID belongs to.
     pub(super) known_ids: KnownIds,

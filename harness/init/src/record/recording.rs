@@ -12,8 +12,8 @@ use rehearsal_checker::history::Conclusion;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, Environment, IdleError, Plan, Rehearsal, RehearsalError, RehearsalInfo,
-    Submission, read_sightings,
+    AnsweredCall, Environment, IdleError, Plan, RecordedCall, Rehearsal, RehearsalError,
+    RehearsalInfo, Submission, read_sightings,
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
@@ -207,6 +207,27 @@ impl Recording {
                 return Ok((manifest, runs));
             }
         }
+    }
+
+    /// Declares the addresses that the run in `directory` has used, and the routes of its `requests`.
+    /// Returns whether any were new.
+    pub fn add_stubs(
+        &mut self,
+        manifest: &Manifest,
+        directory: &Path,
+        requests: Vec<RecordedCall>,
+    ) -> bool {
+        let sightings = read_sightings(directory);
+        let path = self.path.clone();
+        let runs = [ObservedRun {
+            calls: requests,
+            ..ObservedRun::default()
+        }];
+        self.unsupported = addresses::describe_unsupported(&sightings);
+        let has_addresses = self.add_facts(|editor| addresses::add(editor, &path, &sightings));
+        let has_routes = self.add_facts(|editor| edits::add_routes(editor, manifest, &runs));
+        self.has_new_routes |= has_routes;
+        has_addresses || has_routes
     }
 
     /// Writes the manifest with the additions to its file.
@@ -484,13 +505,13 @@ fn round_info(recording: &RunInfo, round: u32) -> RunInfo {
     }
 }
 
-/// Runs two rehearsals without faults, and with messages if `submits` is set. Returns `None` if they are interrupted.
+/// Runs two rehearsals without faults. Returns `None` if they are interrupted.
 ///
 /// # Errors
 /// If the system cannot be started.
 pub fn record_round(
     environment: &Arc<Environment>,
-    (run, submits): (&RunInfo, bool),
+    run: &RunInfo,
     round: Round<'_>,
     interrupt: &Interrupt,
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
@@ -498,15 +519,7 @@ pub fn record_round(
     let jobs = [0, 1].map(|number| {
         let environment = Arc::clone(environment);
         let run = run.clone();
-        move |slot: &Slot| {
-            slot.block_on(record_run(
-                &environment,
-                &run,
-                number,
-                submits,
-                tries_stages,
-            ))
-        }
+        move |slot: &Slot| slot.block_on(record_run(&environment, &run, number, tries_stages))
     });
     let scheduler = Scheduler::new(NonZeroUsize::MIN.saturating_add(1), 0);
     let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
@@ -520,11 +533,10 @@ async fn record_run(
     environment: &Arc<Environment>,
     run: &RunInfo,
     number: usize,
-    submits: bool,
     tries_stages: bool,
 ) -> Result<ObservedRun, RehearsalError> {
     let manifest = environment.manifest();
-    let messages = if submits {
+    let messages = if manifest.messages.can_be_submitted() {
         Recording::submitted(manifest)
     } else {
         Vec::new()

@@ -61,7 +61,10 @@ pub(super) fn consumers(
                 .dependencies
                 .get(dependency)
                 .is_some_and(|declared| declared.preset.is_some())
-            && is_delivery(manifest, recorded)
+            // Without messages, nothing is delivered. A process that uses the broker and serves no requests is
+            // then the best guess.
+            && (is_delivery(manifest, recorded) || !manifest.messages.can_be_submitted() && !manifest.processes[role].listens
+                && manifest.processes.values().all(|process| process.consumes.is_empty()))
         {
             let queues = consumers.entry(role.clone()).or_default();
             queues.retain(|queue| !queue.starts_with(&format!("{dependency}/")));

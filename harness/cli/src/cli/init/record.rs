@@ -16,11 +16,9 @@ use super::InitArguments;
 use crate::cli::options::SystemArguments;
 use crate::cli::{Application, CommandError, Console, ManifestArgument, with_environment};
 
-/// `can_submit` is false if `messages.submit` is only a stand-in.
 pub(super) fn record(
     application: &Application,
     arguments: &InitArguments,
-    can_submit: bool,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let path = &arguments.manifest;
@@ -40,13 +38,7 @@ pub(super) fn record(
         let name = &manifest.name;
         let new = describe_additions(round.additions);
         console.print(&format!("recording {name}, round {}{new}\n", round.number));
-        run_round(
-            application,
-            manifest,
-            (&Arc::new(run), can_submit),
-            round,
-            console,
-        )
+        run_round(application, manifest, &Arc::new(run), round, console)
     });
     let sql = arguments.verbose.sql();
     let mut output = String::new();
@@ -134,13 +126,13 @@ fn save(
 fn run_round(
     application: &Application,
     manifest: &Manifest,
-    (run, submits): (&Arc<RunInfo>, bool),
+    run: &Arc<RunInfo>,
     round: Round<'_>,
     console: &mut Console,
 ) -> Result<Vec<ObservedRun>, CommandError> {
     let suite = application.suite_from_manifest(manifest.clone());
     let runs = with_environment(&Arc::new(suite), run, console, |environment, console| {
-        record_round(environment, (run, submits), round, &console.interrupt)
+        record_round(environment, run, round, &console.interrupt)
             .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
     })?;
     let interrupted = || CommandError::interrupted("interrupted");
