@@ -25,6 +25,13 @@ Examples:
   rehearse demo            Create rehearsal-demo/ and explore the worker in it
   rehearse demo try-again  Use another directory";
 
+pub(super) const HARVEST: &str = "\
+Examples:
+  rehearse harvest -- pytest                 Collect samples from a test suite
+  rehearse harvest -- python manage.py test  Do the same with Django's runner
+  rehearse harvest --port 8000               Record the requests to localhost:8000
+  rehearse harvest --replay                  Try all samples again after an edit";
+
 pub(super) const INIT: &str = "\
 Examples:
   rehearse init --from compose.yaml

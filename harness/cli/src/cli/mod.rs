@@ -10,6 +10,7 @@ mod environment;
 mod examples;
 mod explain;
 mod explore;
+mod harvest;
 mod help;
 mod init;
 mod known_failures;
@@ -86,6 +87,13 @@ enum Command {
     /// faults, and adds what it sees. Without those options, it does only that for an existing manifest.
     #[command(after_long_help = examples::INIT)]
     Init(init::InitArguments),
+    /// Collect samples of your jobs for `explore`, from your tests or from requests
+    ///
+    /// With a command, this runs your test suite, and saves the message, rows and files whenever a passing
+    /// test reaches a job. Without one, it starts the system and saves each request that leads to a job,
+    /// until you press Ctrl-C. It then replays the samples, and adds the stubs that they need to the manifest.
+    #[command(after_long_help = examples::HARVEST)]
+    Harvest(harvest::HarvestArguments),
     /// Run mutation tests to find bugs that your scenarios miss
     #[command(after_long_help = examples::MUTATE)]
     Mutate(mutate::MutateArguments),
@@ -344,6 +352,7 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
         Command::Scenario(arguments) => scenario::scenario(application, &arguments, console),
         Command::Demo(arguments) => demo::demo(application, &arguments, console),
         Command::Init(arguments) => init::init(application, &arguments, console),
+        Command::Harvest(arguments) => harvest::harvest(application, &arguments, console),
         Command::Mutate(arguments) => mutate::mutate(application, &arguments, console),
         Command::Merge(arguments) => merge::merge(&arguments, console),
         Command::Steps(arguments) => steps::steps(application, &arguments, console),

@@ -1,0 +1,286 @@
+//! `rehearse harvest`: collects samples, replays them, and keeps those that are worth exploring.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use clap::Args;
+use rehearsal_core::text::plural;
+use rehearsal_engine::rehearsal::RehearsalInfo;
+use rehearsal_explore::{Replay, Request};
+use rehearsal_gherkin::{RunInfo, RunOptions, new_run_id};
+use rehearsal_harvest::{
+    Candidate, HarvestError, Recorded, Store, record_requests, run_tests, select,
+};
+use rehearsal_init::record::Recording;
+use rehearsal_manifest::Manifest;
+use rehearsal_manifest::sample::is_sample;
+use rehearsal_run::scheduler::block_on;
+use rehearsal_run::{Exit, Interrupt};
+
+use super::explore::to_command_error;
+use super::options::SystemArguments;
+use super::{Application, CommandError, Console, VerboseArgument, with_environment};
+
+/// A job stops at its first unknown address or route, so each takes a round. The limit ends a job that
+/// makes up a new one every time.
+const MAX_ROUNDS: u32 = 8;
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct HarvestArguments {
+    /// Take at most N messages and N requests for each job type
+    #[arg(long, value_name = "N", default_value = "4", value_parser = super::number::parse_positive)]
+    per_job: NonZeroUsize,
+    /// Port on which to record requests [default: a free one]
+    #[arg(long, value_name = "PORT", conflicts_with = "command")]
+    port: Option<u16>,
+    /// Collect nothing, and replay the saved samples again
+    #[arg(long, conflicts_with_all = ["command", "port"])]
+    replay: bool,
+    /// Command that runs your tests, after `--`
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    system: SystemArguments,
+}
+
+impl From<HarvestError> for CommandError {
+    fn from(error: HarvestError) -> Self {
+        Self {
+            exit: error.exit(),
+            report: miette::miette!("{error}"),
+        }
+    }
+}
+
+fn failed(error: impl Display) -> CommandError {
+    CommandError::harness_error(miette::miette!("{error}"))
+}
+
+fn interrupted() -> CommandError {
+    CommandError::interrupted(
+        "interrupted; `rehearse harvest --replay` continues with the samples so far",
+    )
+}
+
+pub(super) fn harvest(
+    application: &Application,
+    arguments: &HarvestArguments,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let manifest =
+        Manifest::load(&arguments.system.manifest.path()).map_err(CommandError::invalid)?;
+    let mut store = Store::open(&manifest.root, arguments.per_job.get())?;
+    // A run without faults makes no random choice, so any seed will do.
+    let run = Arc::new(arguments.system.new_run(&manifest.name, 1));
+    if !arguments.command.is_empty() {
+        from_tests(&manifest, &arguments.command, &mut store, console)?;
+    } else if !arguments.replay {
+        from_requests(
+            application,
+            &manifest,
+            &run,
+            arguments.port.unwrap_or(0),
+            &mut store,
+            console,
+        )?;
+    }
+    // The samples of an earlier harvest must not hide that this one has failed.
+    if !arguments.replay && store.added() == 0 {
+        console.print("found no sample, because no passing test or request reached a job (see docs/guides/harvest.md)\n");
+        return Ok(Exit::Inconclusive);
+    }
+    store.arrange(|_| true)?;
+    let candidates = replay_all(application, &manifest, &run, console)?;
+    let total = plural(candidates.len(), "sample");
+    let kept = select(candidates);
+    store.arrange(|name| kept.iter().any(|candidate| candidate.name == name))?;
+    for Candidate { name, effects, .. } in &kept {
+        if let Err(reason) = effects {
+            console.print(&format!("? no sample of its job works; {name}: {reason}\n"));
+        }
+    }
+    let working = kept
+        .iter()
+        .filter(|candidate| candidate.effects.is_ok())
+        .count();
+    console.print(&format!(
+        "logs: {}\nkept {working} of {total} in {}\n",
+        run.directory.display(),
+        store.directory().display()
+    ));
+    if working == 0 {
+        return Ok(Exit::Inconclusive);
+    }
+    console.print("test them with `rehearse explore`\n");
+    Ok(Exit::Passed)
+}
+
+fn from_tests(
+    manifest: &Manifest,
+    command: &[OsString],
+    store: &mut Store,
+    console: &mut Console,
+) -> Result<(), CommandError> {
+    let tests =
+        block_on(run_tests(manifest, command, store, &console.interrupt)).map_err(failed)??;
+    if console.interrupt.is_raised() {
+        return Err(interrupted());
+    }
+    if !tests.status.success() {
+        console.print(&format!(
+            "? the tests ended with {}; only those that passed give samples\n",
+            tests.status
+        ));
+    }
+    for problem in tests.problems {
+        console.print(&format!("? {problem}\n"));
+    }
+    Ok(())
+}
+
+fn from_requests(
+    application: &Application,
+    manifest: &Manifest,
+    run: &Arc<RunInfo>,
+    port: u16,
+    store: &mut Store,
+    console: &mut Console,
+) -> Result<(), CommandError> {
+    let suite = Arc::new(application.suite_from_manifest(manifest.clone()));
+    let interrupt = console.interrupt.clone();
+    let info = RehearsalInfo {
+        run: run.id.to_string(),
+        scenario: "recording".to_owned(),
+        location: "recording".to_owned(),
+        seed: run.seed,
+        real_time: true,
+    };
+    with_environment(&suite, run, console, |environment, console| {
+        let mut print = |step: Recorded<'_>| {
+            console.print(&match step {
+                Recorded::Listening(role, address) => format!(
+                    "`{role}` is at http://{address}; use it, and press Ctrl-C when you are done\n"
+                ),
+                Recorded::Saved(name) => format!("saved {name}\n"),
+            })
+        };
+        let recording = record_requests(
+            environment,
+            (&info, run.directory.join("recording")),
+            port,
+            store,
+            &interrupt,
+            &mut print,
+        );
+        Ok(block_on(recording).map_err(failed)??)
+    })?
+    .ok_or_else(interrupted)?;
+    // That Ctrl-C has only ended the recording. The next one interrupts the replay.
+    console.interrupt = Interrupt::new();
+    console.interrupt.listen().map_err(failed)
+}
+
+/// Replays every sample. Adds the missing stubs to the manifest's file, and replays their samples again.
+fn replay_all(
+    application: &Application,
+    manifest: &Manifest,
+    run: &RunInfo,
+    console: &mut Console,
+) -> Result<Vec<Candidate>, CommandError> {
+    let mut replays: BTreeMap<String, (Replay, bool)> = BTreeMap::new();
+    let path = &manifest.path;
+    for round in 1..=MAX_ROUNDS {
+        let text = std::fs::read_to_string(path).map_err(failed)?;
+        let manifest = Manifest::parse(path, &text).map_err(CommandError::invalid)?;
+        let mut manifest = manifest.with_samples().map_err(CommandError::invalid)?;
+        manifest.network.is_observing = true;
+        let mut names: Vec<String> = manifest.messages.kinds.keys().cloned().collect();
+        names.retain(|name| {
+            is_sample(name)
+                && replays
+                    .get(name)
+                    .is_none_or(|(replay, _)| replay.may_need_stub)
+        });
+        if names.is_empty() {
+            break;
+        }
+        // Each round starts its own servers, so it needs its own run ID.
+        let run = Arc::new(RunInfo {
+            id: new_run_id(),
+            directory: run.directory.join(format!("round-{round}")),
+            ..run.clone()
+        });
+        let mut requests = Vec::new();
+        for mut replay in replay_round(application, &manifest, &run, &names, console)? {
+            requests.append(&mut replay.requests);
+            let is_request = !manifest.messages.submit_of(Some(&replay.name)).is_direct();
+            replays.insert(replay.name.clone(), (replay, is_request));
+        }
+        let mut recording = Recording::new(path, &text);
+        let has_new_stubs = recording.add_stubs(&manifest, &run.directory, requests);
+        for line in recording.added() {
+            console.print(&format!("+ {line}\n"));
+        }
+        for line in recording.warnings() {
+            console.print(&format!("? {line}\n"));
+        }
+        if !has_new_stubs {
+            break;
+        }
+        recording.save().map_err(failed)?;
+    }
+    let candidates = replays
+        .into_values()
+        .map(|(Replay { name, effects, .. }, is_request)| Candidate {
+            name,
+            is_request,
+            effects,
+        });
+    Ok(candidates.collect())
+}
+
+fn replay_round(
+    application: &Application,
+    manifest: &Manifest,
+    run: &Arc<RunInfo>,
+    names: &[String],
+    console: &mut Console,
+) -> Result<Vec<Replay>, CommandError> {
+    console.print(&format!("replaying {}\n", plural(names.len(), "sample")));
+    let suite = Arc::new(application.suite_from_manifest(manifest.clone()));
+    let request = Request {
+        jobs: RunOptions::default_jobs(),
+        ..Request::new(run.id.to_string(), run.directory.clone())
+    };
+    let interrupt = console.interrupt.clone();
+    let mut replays = Vec::new();
+    with_environment(&suite, run, console, |environment, console| {
+        let mut on_replay = |replay: Replay| {
+            let result = replay
+                .effects
+                .as_ref()
+                .map_or_else(String::as_str, |_| "works");
+            console.print(&format!(
+                "[{:>3}/{}] {}: {result}\n",
+                replays.len() + 1,
+                names.len(),
+                replay.name
+            ));
+            replays.push(replay);
+        };
+        rehearsal_explore::replay(environment, &request, names, &interrupt, &mut on_replay).map_err(
+            |error| {
+                if interrupt.is_raised() {
+                    interrupted()
+                } else {
+                    to_command_error(&error, VerboseArgument::default().sql())
+                }
+            },
+        )
+    })?
+    .ok_or_else(interrupted)?;
+    Ok(replays)
+}

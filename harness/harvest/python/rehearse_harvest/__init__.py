@@ -1,0 +1,118 @@
+"""Saves a sample whenever a test reaches a job. `docs/reference/samples.md` has the format.
+
+`libraries` reports jobs, `clients` reports requests, and `databases` reads the rows.
+"""
+import base64
+import collections
+import hashlib
+import json
+import os
+import sys
+import time
+
+from . import clients, databases, hooks, libraries
+
+# A larger file would be copied into every rehearsal.
+MAX_FILE_SIZE = 16 << 20
+
+# The test that is running.
+current = None
+# The number of samples so far, by job and by "message" or "request".
+counts = collections.Counter()
+installed = set()
+
+
+class Test:
+    def __init__(self, name):
+        self.name = name
+        self.samples = {}
+        self.files = {}
+        # The sample of the latest request. It is saved only if a job follows.
+        self.request = None
+
+    def wants(self, key):
+        return key not in self.samples and counts[key] < hooks.SETTINGS["limit"]
+
+    def state(self):
+        # `time.time` is looked up now, because a test may have frozen it.
+        return {"time": int(time.time()), "tables": databases.read(), "files": dict(self.files)}
+
+
+def on_job(name, encode, is_enqueued):
+    """Notes that the test has reached a job. `encode` returns its message."""
+    if current is None:
+        return
+    if is_enqueued and current.request and current.wants((name, "request")):
+        current.samples[name, "request"] = current.request
+        current.request = None
+    if current.wants((name, "message")):
+        with hooks.reporting(f"save a sample of `{name}`"):
+            current.samples[name, "message"] = {"message": encode(), **current.state()}
+
+
+def on_request(request):
+    """Notes a request of the test, or `None` for one that only reads."""
+    if current is not None:
+        current.request = None
+        if request and hooks.SETTINGS["server"]:
+            current.request = {"request": {"process": hooks.SETTINGS["server"], **request}, **current.state()}
+
+
+def observe_files():
+    from django.core.files import storage
+
+    def on_save(store, name):
+        if current is not None and store.size(name) <= MAX_FILE_SIZE:
+            with hooks.open_file(store.path(name), "rb") as file:
+                current.files[os.path.normpath(f"media/{name}")] = file.read()
+
+    hooks.observe(storage.FileSystemStorage, "_save", after=on_save)
+
+
+ADAPTERS = {
+    "django.core.files.storage": observe_files,
+    "django.test.client": lambda: clients.observe_django(on_request),
+    "werkzeug.test": lambda: clients.observe_werkzeug(on_request),
+    "starlette.testclient": lambda: clients.observe_starlette(on_request),
+    "sqlalchemy": databases.observe_sqlalchemy,
+}
+
+
+def begin(name):
+    global current
+    if not hooks.SETTINGS:
+        return
+    # An import of ours could run before the application has configured a framework, so we wait for its own.
+    adapters = {module: install for module, install in ADAPTERS.items() if module in sys.modules}
+    library = hooks.SETTINGS["library"]
+    adapters[library] = lambda: libraries.ADAPTERS[library](on_job)
+    for module in adapters.keys() - installed:
+        installed.add(module)
+        with hooks.reporting(f"observe {module}"):
+            adapters[module]()
+    current = Test(name)
+
+
+def encode_bytes(content):
+    try:
+        return content.decode()
+    except UnicodeDecodeError:
+        return {"base64": base64.b64encode(content).decode()}
+
+
+def end(has_passed):
+    global current
+    test = current
+    current = None
+    hooks.mocks.clear()
+    databases.connections.clear()
+    if test is None or not has_passed:
+        return
+    for (job, source), sample in test.samples.items():
+        name = hashlib.sha256(repr((test.name, job, source)).encode()).hexdigest()
+        path = os.path.join(hooks.SETTINGS["directory"], name)
+        with hooks.reporting(f"save a sample of `{job}`"):
+            with hooks.open_file(path, "w", encoding="utf-8") as file:
+                file.write(json.dumps({"version": 1, "job": job, "origin": test.name, **sample}, default=encode_bytes))
+            os.rename(path, f"{path}.json")
+            counts[job, source] += 1

@@ -1,0 +1,17 @@
+//! Collects samples for `rehearse harvest`, so that nobody has to write a workload for each job.
+//!
+//! There are two sources. [`run_tests`] runs an application's test suite with the adapters in `python/`,
+//! and [`record_requests`] serves a deployment to a person. Both write to the [`Store`]. After each sample
+//! has been replayed, [`select`] chooses those that are worth exploring. This crate prints nothing.
+
+mod error;
+mod requests;
+mod selection;
+mod store;
+mod test_run;
+
+pub use error::HarvestError;
+pub use requests::{Recorded, record_requests};
+pub use selection::{Candidate, select};
+pub use store::Store;
+pub use test_run::{TestRun, run_tests};

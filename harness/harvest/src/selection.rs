@@ -1,0 +1,97 @@
+//! Chooses the samples that are worth exploring.
+
+use std::collections::BTreeSet;
+
+use rehearsal_manifest::sample::SEPARATOR;
+
+/// A sample that has been replayed.
+pub struct Candidate {
+    pub name: String,
+    pub is_request: bool,
+    /// Its jobs and durable calls, or the reason why it does not work.
+    pub effects: Result<BTreeSet<String>, String>,
+}
+
+impl Candidate {
+    fn job(&self) -> &str {
+        self.name.split(SEPARATOR).next().unwrap_or_default()
+    }
+
+    /// Returns whether the tests of this sample would include those of `other`. A request covers the
+    /// message that it enqueues.
+    fn covers(&self, other: &Self) -> bool {
+        let (Ok(own), Ok(theirs)) = (&self.effects, &other.effects) else {
+            return false;
+        };
+        self.job() == other.job()
+            && (own == theirs || self.is_request && !other.is_request && own.is_superset(theirs))
+    }
+}
+
+/// Returns one sample for each distinct set of effects. A job without any keeps one that does not work,
+/// so that `explore` can say why it never ran.
+pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
+    // A request that works covers most. Among failures, that of a message says more about the job.
+    candidates.sort_by_key(|candidate| {
+        (
+            candidate.effects.is_err(),
+            candidate.is_request == candidate.effects.is_err(),
+            candidate.name.clone(),
+        )
+    });
+    let mut kept: Vec<Candidate> = Vec::new();
+    for candidate in candidates {
+        let is_needless = kept.iter().any(|earlier| match candidate.effects {
+            Ok(_) => earlier.covers(&candidate),
+            Err(_) => earlier.job() == candidate.job(),
+        });
+        if !is_needless {
+            kept.push(candidate);
+        }
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is an effect, and a sample without any does not work.
+    fn kept(samples: &[(&str, &str)]) -> Vec<String> {
+        let candidates = samples.iter().map(|(name, letters)| Candidate {
+            name: (*name).to_owned(),
+            is_request: name.contains("request"),
+            effects: (!letters.is_empty())
+                .then(|| letters.chars().map(String::from).collect())
+                .ok_or_else(String::new),
+        });
+        select(candidates.collect())
+            .into_iter()
+            .map(|candidate| candidate.name)
+            .collect()
+    }
+
+    #[test]
+    fn keeps_one_sample_for_each_set_of_effects() {
+        assert_eq!(
+            kept(&[("a#3", "x"), ("a#2", "xy"), ("a#1", "x"), ("b#1", "x")]),
+            ["a#1", "a#2", "b#1"]
+        );
+    }
+
+    #[test]
+    fn a_request_covers_its_message() {
+        assert_eq!(
+            kept(&[("a#1", "x"), ("a#2", "z"), ("a#request1", "xy")]),
+            ["a#request1", "a#2"]
+        );
+    }
+
+    #[test]
+    fn keeps_a_failure_only_if_the_job_has_nothing_else() {
+        assert_eq!(
+            kept(&[("a#1", ""), ("a#2", "x"), ("b#request1", ""), ("b#1", "")]),
+            ["a#2", "b#1"]
+        );
+    }
+}

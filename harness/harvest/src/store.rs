@@ -1,0 +1,175 @@
+//! The directory of samples. They can hold secrets, so only their owner can read them and Git ignores them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_manifest::sample::{self, SEPARATOR, Sample};
+
+use crate::error::HarvestError;
+
+/// The subdirectory for samples that add nothing now, but may after an edit of the manifest.
+const UNUSED: &str = "unused";
+/// A name becomes part of longer file names, which are limited to 255 bytes.
+const MAX_NAME_LEN: usize = 160;
+
+pub struct Store {
+    directory: PathBuf,
+    /// The most samples to take for one job or route.
+    limit: usize,
+    /// The number of samples that this harvest has added, by the start of their names.
+    added: BTreeMap<String, usize>,
+}
+
+impl Store {
+    /// Opens the store of the manifest in `root`.
+    ///
+    /// # Errors
+    /// If its directory cannot be created.
+    pub fn open(root: &Path, limit: usize) -> Result<Self, HarvestError> {
+        let directory = root.join(sample::DIRECTORY);
+        create_output_dir(&directory.join(UNUSED))
+            .and_then(|()| fs::write(directory.join(".gitignore"), "*\n"))
+            .map_err(HarvestError::at(&directory))?;
+        Ok(Self {
+            directory,
+            limit,
+            added: BTreeMap::new(),
+        })
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    pub(crate) fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Returns the number of samples that this harvest has added.
+    pub fn added(&self) -> usize {
+        self.added.values().sum()
+    }
+
+    /// Saves `sample` and returns its name, unless its job has enough. The first one for a job replaces
+    /// those of earlier harvests, so that a part of a test suite leaves the other jobs alone.
+    pub(crate) fn add(&mut self, sample: &Sample) -> Result<Option<String>, HarvestError> {
+        let prefix = prefix_of(sample);
+        if !self.added.contains_key(&prefix) {
+            for path in [list(&self.directory)?, list(&self.directory.join(UNUSED))?].concat() {
+                let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+                if stem.trim_end_matches(|c: char| c.is_ascii_digit()) == prefix {
+                    fs::remove_file(&path).map_err(HarvestError::at(&path))?;
+                }
+            }
+        }
+        let count = self.added.entry(prefix.clone()).or_default();
+        if *count == self.limit {
+            return Ok(None);
+        }
+        *count += 1;
+        let name = format!("{prefix}{count}");
+        let path = self.directory.join(format!("{name}.json"));
+        let write = || {
+            // Such a file is private, and an interrupt leaves no half of it under the final name.
+            let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
+            file.write_all(&serde_json::to_vec(sample)?)?;
+            file.persist(&path)?;
+            Ok(Some(name))
+        };
+        write().map_err(HarvestError::at(&path))
+    }
+
+    /// Lets `explore` see only the samples for whose names `is_used` returns `true`.
+    ///
+    /// # Errors
+    /// If a file cannot be moved.
+    pub fn arrange(&self, is_used: impl Fn(&str) -> bool) -> Result<(), HarvestError> {
+        let unused = self.directory.join(UNUSED);
+        for path in [list(&self.directory)?, list(&unused)?].concat() {
+            let directory = if is_used(&sample::name_of(&path)) {
+                &self.directory
+            } else {
+                &unused
+            };
+            let target = directory.join(path.file_name().unwrap_or_default());
+            // A user may have copied a sample and edited it.
+            if !target.exists() {
+                fs::rename(&path, target).map_err(HarvestError::at(&path))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, HarvestError> {
+    sample::list(directory).map_err(HarvestError::at(directory))
+}
+
+/// Returns the name of `sample` without its number.
+fn prefix_of(sample: &Sample) -> String {
+    let route = sample.request.as_ref().map(|request| {
+        let path = request.path.split('?').next().unwrap_or_default();
+        let words = path
+            .split('/')
+            .filter(|segment| !segment.contains(|c: char| c.is_ascii_digit()));
+        request.method.clone() + &words.collect::<Vec<_>>().join("/")
+    });
+    let source = if route.is_some() { "request" } else { "" };
+    let name = sample.job.clone().or(route).unwrap_or_default();
+    let mut name = name.replace(
+        |c: char| !c.is_ascii_alphanumeric() && !"._".contains(c),
+        "-",
+    );
+    name.truncate(MAX_NAME_LEN);
+    format!("{}{SEPARATOR}{source}", name.trim_matches(['-', '.']))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    fn harvest(root: &Path, jobs: &[&str]) -> Store {
+        let mut store = Store::open(root, 2).unwrap();
+        for job in jobs {
+            store
+                .add(&Sample {
+                    job: Some((*job).to_owned()),
+                    ..Sample::default()
+                })
+                .unwrap();
+        }
+        store
+    }
+
+    fn names(store: &Store) -> Vec<String> {
+        list(store.directory())
+            .unwrap()
+            .iter()
+            .map(|path| sample::name_of(path))
+            .collect()
+    }
+
+    #[test]
+    fn a_harvest_replaces_only_the_jobs_that_it_meets() {
+        let root = tempfile::tempdir().unwrap();
+        let first = harvest(root.path(), &["ship", "ship", "ship", "mail"]);
+        assert_eq!(names(&first), ["mail#1", "ship#1", "ship#2"]);
+        first.arrange(|_| false).unwrap();
+        let second = harvest(root.path(), &["ship"]);
+        second.arrange(|_| true).unwrap();
+        assert_eq!(names(&second), ["mail#1", "ship#1"]);
+    }
+
+    #[test]
+    fn a_sample_is_private_and_stays_in_its_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let store = harvest(root.path(), &["../a/b"]);
+        let file = store.directory().join("a-b#1.json");
+        assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o077, 0);
+    }
+}
