@@ -284,7 +284,10 @@ pub(crate) fn cause(
             format!("write skew: {call} cannot see the other job's write before {held}")
         }
         Shape::EnqueueBeforeCommit => {
-            format!("enqueue before commit: the job from {call} can run before {held}")
+            let job = call
+                .strip_prefix("the call that enqueues ")
+                .map_or_else(|| format!("the job from {call}"), str::to_owned);
+            format!("enqueue before commit: {job} can run before {held}")
         }
         Shape::StaleOverwrite => {
             format!("stale overwrite: {held} replaces a newer value with one from {call}")

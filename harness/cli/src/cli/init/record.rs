@@ -61,7 +61,11 @@ pub(super) fn record(
     }
     let is_interrupted = console.interrupt.is_raised();
     let is_explorable = recording.is_explorable() && !is_interrupted;
-    if let Some(problems) = problems {
+    // Without a workload, that is the only problem, and the caller says how to get one.
+    let lacks_workload = completed
+        .as_ref()
+        .is_ok_and(|(manifest, _)| !manifest.messages.can_be_submitted());
+    if let Some(problems) = problems.filter(|_| !(is_explorable && lacks_workload)) {
         let verdict = if is_explorable {
             "`explore` can use the manifest, but a scenario may not pass"
         } else {
