@@ -166,7 +166,9 @@ impl ExploreError {
                 format!("it fails without a fault: {}", signs.join("; "))
             }
             Self::FailsWithoutFaults { reasons, .. } => {
-                format!("it does not finish without a fault: {}", reasons[0])
+                // The advice after the semicolon is for a hand-written action.
+                let reason = reasons[0].split("; ").next().unwrap_or_default();
+                format!("it does not finish without a fault: {reason}")
             }
             Self::NoEffect(_) => "it changes nothing that is compared".to_owned(),
             other => other.to_string(),

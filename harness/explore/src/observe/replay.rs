@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_core::url::match_path;
 use rehearsal_engine::rehearsal::{Environment, RecordedCall, RehearsalError};
+use rehearsal_manifest::Manifest;
+use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
 use crate::judge::health::StackTrace;
@@ -25,7 +29,7 @@ pub struct Replay {
     /// Its jobs and their durable calls, or the reason why it cannot be explored. Two samples with equal
     /// effects would get much the same tests.
     pub effects: Result<BTreeSet<String>, String>,
-    /// Its requests to services.
+    /// Its requests that no route of a stub answers.
     pub requests: Vec<RecordedCall>,
     /// Whether it has used an address or a route that the manifest may lack.
     pub may_need_stub: bool,
@@ -85,22 +89,33 @@ async fn replay_one(context: &Context, name: String, idle: &[StackTrace]) -> Rep
         Ok::<_, ExploreError>(runs)
     }
     .await;
-    requests.retain(|recorded| {
-        manifest
-            .dependencies
-            .get(&recorded.call.dependency)
-            .is_some_and(|dependency| dependency.protocol.is_service())
-    });
+    // A job may ignore the error for a missing route, and do more once the route exists.
+    requests.retain(|recorded| lacks_route(manifest, &recorded.normalized));
     Replay {
         name,
         may_need_stub: rehearsed
             .as_ref()
-            .is_err_and(|error| error.is_harness_error() || !requests.is_empty()),
+            .is_err_and(ExploreError::is_harness_error)
+            || !requests.is_empty(),
         effects: rehearsed
             .map_err(|error| error.describe_for_sample())
             .and_then(|runs| effects(context, &runs[0])),
         requests,
     }
+}
+
+fn lacks_route(manifest: &Manifest, call: &NormalizedCall) -> bool {
+    let (Some(service), Signature::Request { method, path }) =
+        (manifest.dependencies.get(&call.dependency), &call.signature)
+    else {
+        return false;
+    };
+    let mut routes = service.routes().iter();
+    service.config.get::<HttpConfig>().is_some()
+        && !routes.any(|route| {
+            ["*", method].contains(&route.method.as_str())
+                && match_path(&route.path, path).is_some()
+        })
 }
 
 fn effects(context: &Context, run: &FaultFree) -> Result<BTreeSet<String>, String> {
