@@ -391,7 +391,7 @@ impl Observer<'_> {
                 observe: runs[0].observe,
                 longest_pause: finished[0].longest_pause(context),
             };
-            match self.find_late_work(&deployments[0], pace).await {
+            match self.find_late_work(&deployments[0], pace, load).await {
                 Ok(found) => late = found,
                 Err(error) => results = Err(error),
             }
@@ -419,6 +419,7 @@ impl Observer<'_> {
         &self,
         deployment: &Deployment,
         pace: Pace,
+        load: &Load,
     ) -> Result<Option<LateWork>, RehearsalError> {
         let manifest = self.context.manifest();
         let silent_since = deployment.now();
@@ -430,6 +431,8 @@ impl Observer<'_> {
         };
         let mut late = None;
         let mut age = Duration::ZERO;
+        // A sample ends in a declared queue, which shows its delayed jobs.
+        let least_age = if load.is_sample() { LATE } else { MIN_SEARCH };
         while age < horizon(manifest) && deployment.is_skipping() {
             // The first rounds are too short for a leap. The later ones double the age.
             let length = if age < MIN_SEARCH { LATE } else { age };
@@ -458,7 +461,7 @@ impl Observer<'_> {
                 || late.is_none() && deployment.activity(|activity| activity.has_silent_process());
             // A round without new calls is not enough while a job is pending or a timer may still
             // fire.
-            if !has_skipped || late == previous && !may_work && age >= MIN_SEARCH {
+            if !has_skipped || late == previous && !may_work && age >= least_age {
                 break;
             }
         }

@@ -785,7 +785,10 @@ impl Planner<'_> {
                 FaultKind::Terminate => Merge::Never,
                 // The calls on both sides of a point can come from different processes.
                 FaultKind::KillChild => Merge::WithinCalls,
-                _ if has_files || self.has_scratch(role) => Merge::WithinCalls,
+                _ if has_files => Merge::WithinCalls,
+                // A whole application has that directory for the sake of a few jobs, and the others
+                // would get twice the tests.
+                _ if self.has_scratch(role) && !self.load.is_sample() => Merge::WithinCalls,
                 _ if self.manifest().processes[role].listens => Merge::ExceptLast,
                 _ => Merge::Fully,
             };

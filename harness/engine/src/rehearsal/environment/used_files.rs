@@ -13,7 +13,7 @@ use rehearsal_core::state::digest;
 use serde::{Deserialize, Serialize};
 
 /// Directories that change although the files next to them do not.
-const IGNORED: [&str; 2] = [".git", "__pycache__"];
+const IGNORED: [&str; 3] = [".git", "__pycache__", rehearsal_manifest::sample::DIRECTORY];
 /// The starts of the names under which the JVM, `tsx` and Go keep what they derive from other files.
 const TOOL_CACHES: [&str; 3] = ["hsperfdata_", "tsx-cache", "go-build"];
 /// These show the kernel's state, which is never the same twice.
