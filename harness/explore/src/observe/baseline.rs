@@ -94,11 +94,7 @@ impl Baseline {
             .flat_map(|runs| runs[0].calls.clone())
             .collect();
         let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &calls);
-        let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
-        // The state names a Redis key outside database 0 with a prefix such as `db2:`.
-        let keys = queue_bookkeeping.iter().filter(|entry| entry.contains('/'));
-        let prefixed = keys.map(|key| key.replacen('/', "/db*:", 1));
-        let ignore: Vec<String> = ignore.cloned().chain(prefixed).collect();
+        let ignore = ignored(manifest, &queue_bookkeeping);
         let filter_for = |worked: &[&State]| {
             Arc::new(Filter::new(
                 &ignore,
@@ -546,6 +542,25 @@ impl Workload {
         let expected = expected(&self.filter, &[&runs[0], &runs[1]]).ok();
         Ok(expected.filter(|_| adds_records))
     }
+}
+
+/// Returns the addresses that are never compared.
+fn ignored(manifest: &Manifest, queue_bookkeeping: &BTreeSet<String>) -> Vec<String> {
+    let ignore = manifest.explore.ignore.iter().chain(queue_bookkeeping);
+    // The state names a Redis key outside database 0 with a prefix such as `db2:`.
+    let keys = queue_bookkeeping.iter().filter(|entry| entry.contains('/'));
+    let prefixed = keys.map(|key| key.replacen('/', "/db*:", 1));
+    ignore.cloned().chain(prefixed).collect()
+}
+
+/// Returns whether `run` has changed anything that is compared.
+pub(crate) fn has_effect(manifest: &Manifest, controls: &Controls, run: &FaultFree) -> bool {
+    let ignore = ignored(
+        manifest,
+        &queue_bookkeeping(manifest, &libraries(manifest), &run.calls),
+    );
+    let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &[&run.state]);
+    expected(&Arc::new(filter), &[run, run]).is_ok_and(|expected| expected.has_effect())
 }
 
 fn skipped(manifest: &Manifest, failed: &[(Load, ExploreError)]) -> Vec<SkippedSample> {

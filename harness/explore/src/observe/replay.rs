@@ -10,15 +10,14 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
-use crate::judge::health::StackTrace;
 use crate::model::error::ExploreError;
 use crate::model::flow::{CallKind, Flow};
 use crate::model::point::{Load, Phase};
 use crate::model::request::Request;
 use crate::model::trace::{GeneratedNames, Trace};
-use crate::observe::baseline::{check_job, libraries};
+use crate::observe::baseline::{check_job, has_effect, libraries};
 use crate::observe::behavior::{new_context, run_jobs};
-use crate::observe::control::run_controls;
+use crate::observe::control::{Controls, run_controls};
 use crate::observe::serial::{FaultFree, Serial, end_all, start_all, submit_all};
 use crate::system::deployment::Context;
 
@@ -52,10 +51,11 @@ pub fn replay(
     let controls = run_jobs(vec![observe_idle], interrupt)?
         .remove(0)
         .map_err(RehearsalError::Thread)??;
+    let controls = Arc::new(controls);
     let jobs = names.iter().cloned().map(|name| {
         let context = context.clone();
-        let idle = controls.idle_exceptions.clone();
-        move |slot: &Slot| slot.block_on(replay_one(&context, name, &idle))
+        let controls = Arc::clone(&controls);
+        move |slot: &Slot| slot.block_on(replay_one(&context, name, &controls))
     });
     for (_, result) in
         Scheduler::new(request.jobs, 0).run(jobs.enumerate(), || interrupt.is_raised())
@@ -69,7 +69,7 @@ pub fn replay(
     }
 }
 
-async fn replay_one(context: &Context, name: String, idle: &[StackTrace]) -> Replay {
+async fn replay_one(context: &Context, name: String, controls: &Controls) -> Replay {
     let manifest = context.manifest();
     let load = Load {
         kind: Some(name.clone()),
@@ -85,7 +85,7 @@ async fn replay_one(context: &Context, name: String, idle: &[StackTrace]) -> Rep
         let results = submit_all(&deployments, &[run]).await;
         requests = deployments[0].rehearsal().recording().0;
         let runs = end_all(manifest, deployments, results).await?;
-        check_job(manifest, &load, &runs, idle)?;
+        check_job(manifest, &load, &runs, &controls.idle_exceptions)?;
         Ok::<_, ExploreError>(runs)
     }
     .await;
@@ -99,7 +99,7 @@ async fn replay_one(context: &Context, name: String, idle: &[StackTrace]) -> Rep
             || !requests.is_empty(),
         effects: rehearsed
             .map_err(|error| error.describe_for_sample())
-            .and_then(|runs| effects(context, &runs[0])),
+            .and_then(|runs| effects(context, controls, &runs[0])),
         requests,
     }
 }
@@ -118,7 +118,11 @@ fn lacks_route(manifest: &Manifest, call: &NormalizedCall) -> bool {
         })
 }
 
-fn effects(context: &Context, run: &FaultFree) -> Result<BTreeSet<String>, String> {
+fn effects(
+    context: &Context,
+    controls: &Controls,
+    run: &FaultFree,
+) -> Result<BTreeSet<String>, String> {
     let manifest = context.manifest();
     let trace = Trace::new(
         &run.calls,
@@ -149,7 +153,8 @@ fn effects(context: &Context, run: &FaultFree) -> Result<BTreeSet<String>, Strin
         .map(|call| format!("{} {}", call.process, call.call.generalized()))
         .collect();
     effects.extend(run.state.has_files().then(|| "files".to_owned()));
-    if effects.is_empty() {
+    // A delayed job has not had its effect yet.
+    if !run.leaves_delayed && !has_effect(manifest, controls, run) {
         return Err(ExploreError::NoEffect(String::new()).describe_for_sample());
     }
     effects.extend(flow.jobs().cloned());
