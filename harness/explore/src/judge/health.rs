@@ -69,7 +69,25 @@ impl StackTrace {
                 lines: shown.iter().map(ToString::to_string).collect(),
             });
         }
+        traces.retain(|trace| !trace.is_only_a_stack());
         traces
+    }
+
+    /// Returns whether Python has printed where a warning came from. An exception has a standard heading,
+    /// or at least its type after the frames.
+    fn is_only_a_stack(&self) -> bool {
+        let word = self.headline().split([':', '"']).next().unwrap_or_default();
+        let is_type = word.starts_with(char::is_alphabetic) && !word.contains(' ');
+        self.is_python()
+            && !is_type
+            && !self
+                .lines
+                .iter()
+                .any(|line| line.contains("Traceback (most recent call last)"))
+    }
+
+    fn is_python(&self) -> bool {
+        self.lines.iter().any(|line| line.contains("File \""))
     }
 
     /// Returns whether one of `others` was raised at the same place. Its message may have other IDs.
@@ -81,8 +99,7 @@ impl StackTrace {
 
     /// Returns the line with the error's type and message.
     pub(crate) fn headline(&self) -> &str {
-        let is_python = self.frames().any(|frame| frame.contains("File \""));
-        let line = if is_python {
+        let line = if self.is_python() {
             self.lines.last()
         } else {
             self.lines.first()
@@ -231,5 +248,17 @@ mod tests {
         request.calls[0].process = "api".into();
         assert!(are_workers_idle(&manifest, std::slice::from_ref(&request)));
         assert!(!are_workers_idle(&manifest, &[request, flow("receive")]));
+    }
+
+    #[test]
+    fn the_stack_of_a_warning_is_not_an_exception() {
+        let find = |end: &str| {
+            StackTrace::find_all(
+                &"worker".into(),
+                &format!("Stack:\n  File \"a.py\", line 1, in f\n    g()\n{end}"),
+            )
+        };
+        assert!(find("2027-01-01 12:00 INFO done").is_empty());
+        assert_eq!(find("KeyError: 1")[0].headline(), "KeyError: 1");
     }
 }
