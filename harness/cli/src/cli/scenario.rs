@@ -94,6 +94,16 @@ fn choose_findings(arguments: &ScenarioArguments) -> Result<Vec<Finding>, Comman
         None => finding.owner == Owner::Application,
     };
     let (chosen, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_chosen);
+    // Its scenario would run without the sample, and so pass although the bug is there.
+    let mut kinds = chosen
+        .iter()
+        .filter_map(|finding| finding.tests[0].kind.as_ref());
+    if let Some(sample) = kinds.find(|kind| rehearsal_manifest::sample::is_sample(kind)) {
+        return Err(CommandError::invalid(miette!(
+            help = "choose another finding with `--point`, or guard this one with `rehearse explore --check`",
+            "a scenario cannot use the sample `{sample}`"
+        )));
+    }
     if !chosen.is_empty() {
         return Ok(chosen);
     }
