@@ -252,6 +252,7 @@ cases! {
     scratch_read_at_startup,
     gate_new_task_untested,
     harvest_django,
+    harvest_requests,
     harvest_sqlalchemy,
     request_with_timeout,
     retry_waits_in_memory,
