@@ -47,6 +47,11 @@ pub(super) fn describe_unsupported(sightings: &BTreeSet<Sighting>) -> Vec<String
         else {
             return None;
         };
+        // Another connection to the same address may have shown its protocol.
+        let is_known = |other: &Sighting| matches!(other, Sighting::Connect { address: same, protocol: Some(_), .. } if same == address);
+        if sightings.iter().any(is_known) {
+            return None;
+        }
         let server = Endpoint::parse(address)?.port.and_then(server_at);
         Some(format!(
             "`{role}` connects to {address}{}, whose protocol has no proxy; run that server as a \
