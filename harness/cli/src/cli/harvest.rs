@@ -165,7 +165,7 @@ fn from_requests(
                     "`{role}` is at http://{address}; use it, and press Ctrl-C when you are done\n"
                 ),
                 Recorded::Saved(name) => format!("saved {name}\n"),
-            })
+            });
         };
         let recording = record_requests(
             environment,
