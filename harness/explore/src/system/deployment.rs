@@ -499,7 +499,9 @@ impl Deployment {
             }
             // Many samples do not fit the deployment, and each would use up the whole limit.
             let is_hopeless = is_sample && status.is_some() && self.is_control;
-            if !is_retryable(status) || is_hopeless || self.now() >= deadline {
+            // The controls have shown that this request is valid, so a fault has caused its refusal.
+            let may_repeat = is_retryable(status) || is_sample && !self.is_control;
+            if !may_repeat || is_hopeless || self.now() >= deadline {
                 return Ok(Some(Rejection {
                     cause,
                     reason: format!("the system did not accept {message}: {reason}"),
