@@ -18,6 +18,7 @@ use crate::members::{Members, Recipient};
 use crate::obstacle::Obstacle;
 use crate::pace::Step;
 use crate::table::{Table, Wait, cpu_time, wake};
+use crate::timers::Timers;
 
 /// A longer wait always ends on time. It may be a timeout or a heartbeat. Only shorter ones, which
 /// are mostly the pauses of polling loops, can be late by a step.
@@ -84,6 +85,7 @@ pub struct Clock {
     inode: u64,
     table: Table,
     holds: AtomicUsize,
+    timers: Timers,
     members: Mutex<Members>,
     obstacle: OnceLock<Obstacle>,
 }
@@ -124,6 +126,7 @@ impl Clock {
             library: library.clone(),
             path,
             holds: AtomicUsize::new(0),
+            timers: Timers::default(),
             members: Mutex::default(),
             obstacle: OnceLock::new(),
         })
@@ -165,6 +168,10 @@ impl Clock {
 
     pub fn now(&self) -> Instant {
         Instant::now() + self.skipped()
+    }
+
+    pub(crate) async fn wait(&self, deadline: Instant, length: Duration) {
+        self.timers.wait(deadline, length, || self.now()).await;
     }
 
     /// Keeps the clock from skipping, because the harness makes a process wait in real time.
@@ -382,6 +389,7 @@ impl Skipping<'_> {
         let now = self.clock.table.now();
         let waits = self.waits().into_iter();
         let waits = waits.map(|wait| (wait.deadline.saturating_sub(now), wait.length));
+        let waits = waits.chain(self.clock.timers.waits(self.clock.now()));
         self.is_exact = step == Step::EXACT;
         let step = match step {
             Step::AtLeast(min_step) => step_length(waits, min_step),
@@ -397,6 +405,7 @@ impl Skipping<'_> {
         self.is_confirmed = false;
         self.confirmations = 0;
         self.clock.table.advance(step);
+        self.clock.timers.on_step();
         for process in self.clock.members().go_processes() {
             process.set_offset(self.clock.skipped());
         }

@@ -48,6 +48,24 @@ impl Time {
         SystemTime::now() + self.skipped()
     }
 
+    /// Waits as a process does, so a short wait can end late by one step of the clock.
+    pub async fn sleep_until(&self, deadline: Instant) {
+        self.wait(deadline, deadline.saturating_duration_since(self.now()))
+            .await;
+    }
+
+    /// Waits for a deadline at which every step stops. Only a leap can pass it.
+    pub async fn sleep_exactly_until(&self, deadline: Instant) {
+        self.wait(deadline, Duration::MAX).await;
+    }
+
+    async fn wait(&self, deadline: Instant, length: Duration) {
+        match self.clock() {
+            Some(clock) => clock.wait(deadline, length).await,
+            None => tokio::time::sleep_until(deadline.into()).await,
+        }
+    }
+
     /// See [`Clock::hold`].
     pub fn hold(&self) -> Option<Hold> {
         self.clock().map(Clock::hold)
