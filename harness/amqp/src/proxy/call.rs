@@ -116,11 +116,8 @@ impl ProtocolRequest for AmqpRequest {
             .operations
             .iter()
             .filter_map(|operation| operation.item.as_ref());
-        for (name, value) in items.flat_map(|item| &item.fields) {
-            redactor.observe_header(
-                &String::from_utf8_lossy(name),
-                &String::from_utf8_lossy(value),
-            );
+        for item in items {
+            item.register_sensitive(redactor);
         }
     }
 
@@ -163,10 +160,7 @@ impl ProtocolRequest for AmqpRequest {
             .operations
             .iter()
             .filter_map(|operation| operation.item.as_ref());
-        items
-            .flat_map(super::correlation::values)
-            .cloned()
-            .collect()
+        items.flat_map(Item::values).cloned().collect()
     }
 
     /// A publish can also reach a queue that is not in the manifest.

@@ -1,10 +1,8 @@
 //! Extracts IDs from AMQP calls and matches the calls against stages.
 
-use bytes::Bytes;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
-use rehearsal_manifest::lookup;
-use rehearsal_manifest::{CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage};
+use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
     CallContext, Correlate, IdCandidate, Item, Subject, subjects_from_ids,
 };
@@ -24,7 +22,7 @@ impl Correlate for AmqpRequest {
             .operations
             .iter()
             .filter_map(|operation| operation.item.as_ref());
-        let ids_per_item = items.map(|item| ids_in_item(manifest, dependency, item));
+        let ids_per_item = items.map(|item| item.job_ids(manifest, dependency));
         ids_per_item.map(IdCandidate::exact_values).collect()
     }
 
@@ -90,7 +88,7 @@ impl Correlate for AmqpRequest {
         dependency: &DependencyName,
         item: &Item,
     ) -> Vec<IdCandidate> {
-        ids_in_item(manifest, dependency, item)
+        item.job_ids(manifest, dependency)
     }
 
     fn normalize(&self, _: CallContext<'_>) -> Signature {
@@ -118,15 +116,7 @@ fn stage_hits(
     let mut subjects: Vec<Subject> = Vec::new();
     for operation in request.matching_operations(action, queue.as_deref()) {
         let item = item(operation, reply);
-        let captured = stage
-            .capture
-            .iter()
-            .filter_map(|(name, selector)| match selector {
-                CaptureSource::Selector(selector) => {
-                    Some((name.clone(), select(item?, selector).into_iter().next()?))
-                }
-                CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
-            });
+        let captured = item.map(|item| item.capture(stage)).unwrap_or_default();
         let ids = ids(context.manifest, context.dependency, item);
         match subjects.first_mut() {
             // If the pattern matches `tx.commit` itself, the whole transaction reaches the stage
@@ -137,7 +127,7 @@ fn stage_hits(
             }
             _ => subjects.push(Subject {
                 ids,
-                captured: captured.collect(),
+                captured,
                 ..Subject::default()
             }),
         }
@@ -162,43 +152,6 @@ fn item<'c>(operation: &'c Operation, reply: Option<&'c Reply>) -> Option<&'c It
 }
 
 fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) -> Vec<IdCandidate> {
-    let Some(item) = item else { return Vec::new() };
-    let mut ids = ids_in_item(manifest, dependency, item);
-    ids.extend((!item.message_id.is_empty()).then(|| IdCandidate::Exact(item.message_id.clone())));
-    ids
-}
-
-/// Returns the values in a message that could be job IDs.
-fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<IdCandidate> {
-    match manifest.messages.correlate.get(dependency) {
-        None => values(item)
-            .filter_map(|value| IdCandidate::searched(value))
-            .collect(),
-        Some(CorrelationRule::AnyValue) => {
-            values(item).map(|text| IdCandidate::text(text)).collect()
-        }
-        Some(CorrelationRule::Selectors(selectors)) => selectors
-            .iter()
-            .flat_map(|selector| select(item, selector))
-            .map(IdCandidate::Exact)
-            .collect(),
-        Some(CorrelationRule::Binds(_) | CorrelationRule::AnyBind) => Vec::new(),
-    }
-}
-
-pub(super) fn values(item: &Item) -> impl Iterator<Item = &Bytes> {
-    let fields = item.fields.iter().map(|(_, value)| value);
-    std::iter::once(&item.body)
-        .chain(fields)
-        .filter(|value| !value.is_empty())
-}
-
-fn select(item: &Item, selector: &Selector) -> Vec<String> {
-    let Selector::Attribute(name, _) = selector else {
-        return lookup::lookup_content(selector, &item.body);
-    };
-    let named = item.fields.iter().filter(|(field, _)| field == name);
-    named
-        .flat_map(|(_, value)| lookup::lookup_content(selector, value))
-        .collect()
+    item.map(|item| item.ids(manifest, dependency))
+        .unwrap_or_default()
 }
