@@ -70,5 +70,7 @@ pub use registry::{Leftover, Registry, RegistryError};
 pub use run::{RunError, RunGuard, RunOptions};
 pub use sweep::kill_server;
 pub use sweep::{SweepReport, SweptRun, sweep, unrecorded};
-pub use variables::{JAVA_OPTIONS, RUN_ID_VARIABLE, Variables, is_allowed, override_variable};
+pub use variables::{
+    JAVA_OPTIONS, RUN_ID_VARIABLE, Variables, cache_directory, is_allowed, override_variable,
+};
 pub use watchdog::{WatchdogCommand, run_watchdog};

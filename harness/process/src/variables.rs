@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 
 use rehearsal_core::ids::RunId;
 
@@ -45,6 +46,16 @@ pub fn override_variable(variables: &mut Variables, name: &str, value: &str) {
         value.extend([OsStr::new(" "), own]);
     }
     variables.insert(name.into(), value);
+}
+
+/// Returns the harness's directory in the user's cache, as the XDG specification places it.
+pub fn cache_directory(variables: &Variables) -> Option<PathBuf> {
+    let get = |name| {
+        let path = variables.get(OsStr::new(name)).map(PathBuf::from);
+        path.filter(|path| path.is_absolute())
+    };
+    let base = get("XDG_CACHE_HOME").or_else(|| Some(get("HOME")?.join(".cache")))?;
+    Some(base.join("rehearse"))
 }
 
 /// Returns whether processes inherit this variable from the harness.

@@ -8,7 +8,6 @@
 //! read or write entries, and eviction needs the exclusive lock.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -161,12 +160,7 @@ pub fn clean_cache(variables: &Variables) -> io::Result<Vec<PathBuf>> {
 }
 
 fn directory(variables: &Variables) -> Option<PathBuf> {
-    let get = |name| {
-        let path = variables.get(OsStr::new(name)).map(PathBuf::from);
-        path.filter(|path| path.is_absolute())
-    };
-    let base = get("XDG_CACHE_HOME").or_else(|| Some(get("HOME")?.join(".cache")))?;
-    Some(base.join("rehearse").join("prepared"))
+    Some(rehearsal_process::cache_directory(variables)?.join("prepared"))
 }
 
 /// Removes unfinished and expired entries, and all but the `keep` newest. Does nothing while a run
