@@ -44,6 +44,17 @@ pub enum Extent {
     Nothing,
 }
 
+/// The Kafka partition that a call uses, for the text of a finding.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct PartitionUse {
+    pub topic: String,
+    pub partition: i32,
+    /// The consumer group. A producer has none.
+    pub group: Option<String>,
+    /// The name of the client library, if its requests show it.
+    pub client: Option<String>,
+}
+
 /// The payload of a call.
 #[derive(Debug, Default)]
 pub struct Payload {

@@ -26,6 +26,8 @@ const BUILT_IN: &[&dyn ProtocolRuntime] = &[
     &rehearsal_mysql::Runtime,
     #[cfg(feature = "s3")]
     &rehearsal_s3::Runtime,
+    #[cfg(feature = "kafka")]
+    &rehearsal_kafka::Runtime,
 ];
 
 static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());

@@ -14,7 +14,9 @@ use rehearsal_proxy::dependency::container;
 use rehearsal_proxy::dependency::external::ExternalServer;
 use rehearsal_proxy::dependency::server::{ManagedServer, Server};
 use rehearsal_proxy::dependency::stub::Stub;
-use rehearsal_proxy::dependency::{Account, ClientPorts, ClockScope, Lease, RunNames};
+use rehearsal_proxy::dependency::{
+    Account, ClientPorts, ClockScope, Lease, Partitioning, RunNames,
+};
 use rehearsal_proxy::dependency::{
     AddressOnly, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, RunResources, ServerContext,
 };
@@ -52,6 +54,7 @@ pub(crate) struct ProvisionRequest {
     pub(crate) dedicated: BTreeSet<DependencyName>,
     pub(crate) stubs: BTreeMap<DependencyName, Arc<Stub>>,
     pub(crate) time: Time,
+    pub(crate) partitioning: Partitioning,
 }
 
 /// The server and the resources that one rehearsal uses for one dependency.
@@ -372,6 +375,7 @@ impl Servers {
                 provision_request.number
             ),
             settings: &provision_request.settings,
+            partitioning: provision_request.partitioning,
         };
         provided.lease = self.providers[name].lease(&server_context, request).await?;
         Ok(())

@@ -109,12 +109,34 @@ pub(crate) fn flow(names: &str) -> Flow {
         kind: kind_of(name),
         source: None,
         job: None,
+        partition: None,
     });
     Flow {
         calls: calls.collect(),
         databases: ["database".into()].into(),
         ..Flow::default()
     }
+}
+
+/// Like [`flow`], for a worker with librdkafka. Every other call than Kafka's is a write.
+pub(crate) fn kafka_flow(names: &str) -> Flow {
+    let mut flow = flow(names);
+    for (call, name) in flow.calls.iter_mut().zip(names.split(", ")) {
+        call.kind = match name {
+            "Fetch" => CallKind::Receive,
+            "Produce" => CallKind::Enqueue,
+            "OffsetCommit" => CallKind::Acknowledge,
+            _ => CallKind::Write,
+        };
+        let used = rehearsal_core::call::PartitionUse {
+            topic: "payments".into(),
+            partition: 0,
+            group: (name != "Produce").then(|| "billing".into()),
+            client: Some("librdkafka".into()),
+        };
+        call.partition = (call.kind != CallKind::Write).then(|| Box::new(used));
+    }
+    flow
 }
 
 /// Returns these calls as the events of the worker's start with the number `start`.
@@ -159,6 +181,7 @@ pub(crate) fn call(name: &str, millis: u64) -> AnsweredCall {
         received: 0,
         settled: 0,
         job: None,
+        partition: None,
     }
 }
 
@@ -232,6 +255,7 @@ pub(crate) fn test(fault: FaultKind, name: &str) -> TestCase {
         kind: None,
         against: None,
         in_one_process: false,
+        awaits_acknowledgment: false,
         merged: Vec::new(),
         equivalents: Vec::new(),
         messages: 1,

@@ -352,6 +352,7 @@ impl Dependency {
             ("redis", ..) if is_renamed || self.uses.is_none() => {
                 format!("{{ list: {} }}", quoted(queue))
             }
+            ("kafka", ..) => kafka_queue(&self.queue_name(queue), queue),
             ("amqp", ..) if is_renamed => format!("{{ name: {} }}", quoted(queue)),
             _ => "{}".to_owned(),
         }
@@ -457,6 +458,14 @@ impl Process {
             }
         }
     }
+}
+
+/// Returns the keys of the Kafka queue `name`. `queue` is `TOPIC` or `TOPIC@GROUP`.
+pub(super) fn kafka_queue(name: &str, queue: &str) -> String {
+    let (topic, group) = queue.split_once('@').unwrap_or((queue, ""));
+    let mut keys = Vec::from_iter((topic != name).then(|| format!("topic: {}", quoted(topic))));
+    keys.extend((!group.is_empty()).then(|| format!("group: {}", quoted(group))));
+    format!("{{ {} }}", keys.join(", ")).replace("{  }", "{}")
 }
 
 fn write_todos(text: &mut String, todos: &[Todo], indent: &str) {

@@ -29,6 +29,7 @@ pub(super) fn add_dependencies(draft: &mut Draft, options: &Options) -> Result<(
             "sqs" => Some("sqs"),
             "amqp" | "rabbitmq" => Some("amqp"),
             "redis" | "valkey" => Some("redis"),
+            "kafka" => Some("kafka"),
             _ => None,
         };
         if let Some(protocol) = protocol {
@@ -38,8 +39,7 @@ pub(super) fn add_dependencies(draft: &mut Draft, options: &Options) -> Result<(
                 .queues
                 .extend(names.map(str::to_owned));
         } else {
-            let help =
-                "use sqs, redis or amqp and the queue names, as in `--queue sqs:orders,shipping`";
+            let help = "use sqs, redis, amqp or kafka and the queue names, as in `--queue sqs:orders,shipping`";
             add_unproxied(draft, kind, help)?;
         }
     }

@@ -16,7 +16,7 @@ pub struct Options {
     /// Add a process, such as 'worker=python3 worker.py' (can be repeated)
     #[arg(long, value_name = "NAME=COMMAND")]
     pub process: Vec<String>,
-    /// Add a queue server (sqs, redis or amqp) and its queues, such as sqs:orders,shipping
+    /// Add a queue server (sqs, redis, amqp or kafka) and its queues, such as sqs:orders,shipping
     ///
     /// This is needed only with `--no-record`, for placeholders, or to submit to a queue.
     ///

@@ -23,7 +23,7 @@ const MAIL_CATCHERS: &str = "mailpit mailhog maildev smtp4dev mailcatcher inbuck
 const POOLERS: &str = "pgbouncer pgpool pgcat";
 const REVERSE_PROXIES: &str = "traefik haproxy envoy httpd varnish openresty portal";
 const TOOLS: &str = "adminer pgadmin pgadmin4 phpmyadmin pgweb commander redisinsight flower \
-    exporter express kibana kafdrop grafana prometheus jaeger jaegertracing zipkin opentelemetry \
+    exporter express kibana kafdrop akhq grafana prometheus jaeger jaegertracing zipkin opentelemetry \
     portainer watchtower autoheal certbot companion ofelia selenium backup pgbackups";
 /// Words in the name or command of a service that runs once.
 const ONE_SHOT_NAMES: &str = "migrate migration migrations migrator init setup seed seeder schema";
@@ -210,7 +210,9 @@ impl Converter<'_> {
         let service = &self.compose.services[name];
         let image = match protocol {
             // A stub replaces the service, so its image is not built.
-            "http" | "smtp" | "sqs" | "s3" => service.image.as_deref().unwrap_or(name).to_owned(),
+            "http" | "smtp" | "sqs" | "s3" | "kafka" => {
+                service.image.as_deref().unwrap_or(name).to_owned()
+            }
             _ => self.image(name, service),
         };
         let index = self.draft.add(name, protocol);
@@ -218,7 +220,7 @@ impl Converter<'_> {
         let dependency = &mut self.draft.dependencies[index];
         (dependency.image, dependency.comment) = match protocol {
             "http" | "smtp" => (None, Some(format!("Stub for {image}."))),
-            _ if matches!(protocol, "sqs" | "s3") || !in_containers => {
+            _ if matches!(protocol, "sqs" | "s3" | "kafka") || !in_containers => {
                 (None, Some(format!("The embedded server replaces {image}.")))
             }
             _ => {
@@ -543,6 +545,13 @@ fn role(compose: &Compose, name: &str) -> Role {
         role_by_image(name, service),
         values.find_map(|value| server_protocol(value, name)),
     ) {
+        (Role::Unproxied("ZooKeeper", _), _) if first_kafka(compose).is_some() => {
+            Role::Skipped("the embedded Kafka broker needs no ZooKeeper")
+        }
+        // One broker stands for the whole cluster.
+        (Role::Dependency("kafka"), _) if first_kafka(compose) != Some(name) => {
+            Role::Replaced("kafka")
+        }
         // The image is unknown, but a URL shows that the service is used as a server.
         (Role::Process, Some(protocol)) => Role::Replaced(protocol),
         (Role::Dependency(protocol), None) if !is_needed && is_client(compose, name, protocol) => {
@@ -550,6 +559,12 @@ fn role(compose: &Compose, name: &str) -> Role {
         }
         (role, _) => role,
     }
+}
+
+/// Returns the first Kafka broker. A service that only runs Kafka's tools depends on one.
+fn first_kafka(compose: &Compose) -> Option<&str> {
+    let mut names = dependency_order(&compose.services).into_iter();
+    names.find(|name| role_by_image(name, &compose.services[*name]) == Role::Dependency("kafka"))
 }
 
 /// Returns the protocol of a URL in `text` that points to `host`, unless it is HTTP.

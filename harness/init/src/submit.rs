@@ -172,8 +172,8 @@ fn find_queue(draft: &mut Draft, name: &str) -> Result<String, InitError> {
         return Ok(queue.clone());
     }
     let brokers = draft.dependencies.iter_mut();
-    let mut brokers =
-        brokers.filter(|dependency| ["sqs", "redis", "amqp"].contains(&dependency.protocol));
+    let mut brokers = brokers
+        .filter(|dependency| ["sqs", "redis", "amqp", "kafka"].contains(&dependency.protocol));
     if let (Some(broker), None, true) = (brokers.next(), brokers.next(), known.is_empty()) {
         broker.queues.insert(name.to_owned());
         return Ok(format!("{}/{}", broker.name, broker.queue_name(name)));

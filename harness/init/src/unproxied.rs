@@ -1,11 +1,10 @@
-//! Recognizes the servers that have no proxy, such as Kafka.
+//! Recognizes the servers that have no proxy, such as NATS.
 
 /// The page that explains how to run a server without a proxy.
 pub(super) const OTHER_BROKERS: &str = "\"Other brokers\" in docs/reference/queues.md";
 
 /// Servers without a proxy: their name, their port and the words in their image names.
 const UNPROXIED: &[(&str, u16, &str)] = &[
-    ("Kafka", 9092, "kafka redpanda"),
     ("ZooKeeper", 2181, "zookeeper"),
     ("MongoDB", 27017, "mongo mongodb"),
     ("SQL Server", 1433, "mssql sqlserver"),
@@ -23,7 +22,7 @@ const UNPROXIED: &[(&str, u16, &str)] = &[
     ("beanstalkd", 11300, "beanstalkd"),
 ];
 
-/// Returns the name and port of a server without a proxy, given a word such as `redpanda`.
+/// Returns the name and port of a server without a proxy, given a word such as `opensearch`.
 pub(super) fn unproxied_server(word: &str) -> Option<(&'static str, u16)> {
     let found = UNPROXIED.iter().find(|(.., words)| has_word(word, words));
     found.map(|(name, port, _)| (*name, *port))

@@ -21,7 +21,7 @@
 //!
 //! | Feature | Needed for |
 //! |---|---|
-//! | `postgres`, `redis`, `sqs`, `amqp`, `smtp` | A dependency with that `protocol`. HTTP is always available. |
+//! | `postgres`, `redis`, `sqs`, `amqp`, `kafka`, `smtp` | A dependency with that `protocol`. HTTP is always available. |
 //! | `containers` | The container driver and `provide: container`. |
 //! | `custom-steps` | `Harness::run_features_with`. |
 //! | `logging` | The harness's own log, which `REHEARSE_LOG` turns on. |

@@ -269,6 +269,12 @@ pub enum Event {
     /// A scenario step made the visibility timeout of these deliveries expire early. Their
     /// receivers may still be working on them.
     Revoked { receipts: Vec<String> },
+    /// A broker removed a consumer from its group, and so took these deliveries from it.
+    Evicted {
+        caller: Caller,
+        reason: String,
+        receipts: Vec<String>,
+    },
     /// The harness made a message visible immediately, because its receiver can no longer work on
     /// it.
     Expired {

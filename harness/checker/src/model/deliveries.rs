@@ -206,6 +206,12 @@ impl Deliveries {
                     self.end_delivery(&receipt.as_str().into(), at, EndCause::Orphaned);
                 }
             }
+            Event::Evicted { receipts, .. } => {
+                for receipt in receipts {
+                    self.end_delivery(&receipt.as_str().into(), at, EndCause::Expired);
+                    self.mark_visibility_changed(receipt);
+                }
+            }
             Event::Revoked { receipts } => receipts
                 .iter()
                 .for_each(|receipt| self.mark_visibility_changed(receipt)),

@@ -715,6 +715,11 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
             Importance::Noise,
             format!("marked {} as orphaned", plural(receipts.len(), "receipt")),
         ),
+        Event::Evicted { caller, reason, .. } => LineBuilder::new(
+            LineKind::Visible,
+            Importance::Notable,
+            format!("{caller} lost its partitions, because {reason}"),
+        ),
         Event::Revoked { receipts } => LineBuilder::new(
             LineKind::Visible,
             Importance::Noise,

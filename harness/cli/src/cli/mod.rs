@@ -45,6 +45,7 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_engine::rehearsal::Environment;
 use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, StepError, with_shared};
+use rehearsal_manifest::protocol::kafka::KAFKA;
 use rehearsal_run::Exit;
 
 /// Find races, lost messages and duplicates in background jobs
@@ -287,9 +288,17 @@ fn with_environment<T>(
 ) -> Result<Option<T>, CommandError> {
     let interrupt = &console.interrupt.clone();
     let console = RefCell::new(console);
-    // A manifest declares `inputs` to cache a slow `prepare`, so only then is the progress of use.
-    let mut prepare = suite.manifest().prepare.iter();
-    let is_slow = prepare.any(|command| command.inputs.is_some());
+    // Progress is of use only before a slow start. A manifest declares `inputs` to cache a slow
+    // `prepare`, and Kafka may even have to be downloaded.
+    let manifest = suite.manifest();
+    let is_slow = manifest
+        .prepare
+        .iter()
+        .any(|command| command.inputs.is_some())
+        || manifest
+            .dependencies
+            .values()
+            .any(|dependency| dependency.protocol == KAFKA);
     let mut print_progress = |event: &RunEvent| match event {
         RunEvent::RunNote { text } if is_slow || text.starts_with("warning: ") => {
             console.borrow_mut().print(&format!("{text}\n"));

@@ -151,15 +151,40 @@ services:
 }
 
 #[test]
+fn kafka_cluster_becomes_one_embedded_broker() {
+    let compose = "services:
+  keeper: { image: confluentinc/cp-zookeeper }
+  one: { image: confluentinc/cp-kafka, depends_on: [keeper] }
+  two: { image: confluentinc/cp-kafka, depends_on: [keeper] }
+  worker: { image: no-such-image-here, entrypoint: work, environment: { SERVERS: 'one:29092,two:29092' } }";
+    let outcome = init(
+        &[("compose.yaml", compose)],
+        &["--no-record", "--queue=kafka:shop.orders@stock"],
+    );
+    assert_contains(
+        &outcome.manifest,
+        &[
+            "protocol: kafka, provide: embedded, address: [one, two]",
+            "shop-orders: { topic: shop.orders, group: stock }",
+        ],
+    );
+    assert!(
+        !outcome.manifest.contains("keeper:"),
+        "{}",
+        outcome.manifest
+    );
+}
+
+#[test]
 fn gaps_are_marked_and_nothing_is_recorded() {
     let compose = "services:
-  events: { image: 'apache/kafka:4', entrypoint: start }
+  events: { image: 'nats:2', entrypoint: start }
   mail: { image: axllent/mailpit }
   web:
     image: no-such-image-here
     env_file: missing.env
     ports: ['8000:8000']
-    environment: { KEY: '${SHOP_KEY:?}', SMTP_HOST: mail, EVENTS: 'events:9092' }";
+    environment: { KEY: '${SHOP_KEY:?}', SMTP_HOST: mail, EVENTS: 'events:4222' }";
     let outcome = init(&[("compose.yaml", compose)], &[]);
     assert_eq!(outcome.code, Some(0), "{}", outcome.printed);
     let gaps = [
@@ -168,14 +193,14 @@ fn gaps_are_marked_and_nothing_is_recorded() {
         "docker compose pull",
         "messages.submit",
     ];
-    assert_mentions(&outcome.printed, &[GAPS, "Kafka", "Other brokers"]);
+    assert_mentions(&outcome.printed, &[GAPS, "NATS", "Other brokers"]);
     assert_mentions(&outcome.printed, &gaps);
     assert_eq!(outcome.manifest.matches("# TODO:").count(), gaps.len());
     assert_contains(
         &outcome.manifest,
         &[
             "mail: { protocol: smtp, provide: stub, address: mail }",
-            "listens: 9092",
+            "listens: 4222",
             "listens: 8000",
             "background: { settle: 3s }",
             "# submit: { process: web,",

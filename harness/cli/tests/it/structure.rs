@@ -166,7 +166,7 @@ fn inherent_impls_are_in_the_file_of_their_type() {
 #[test]
 fn engine_names_protocol_crates_only_in_its_registry() {
     let specific =
-        Regex::new(r"rehearsal_(postgres|mysql|redis|amqp|sqs|s3|sql)\b|\.get::<|downcast")
+        Regex::new(r"rehearsal_(postgres|mysql|redis|amqp|kafka|sqs|s3|sql)\b|\.get::<|downcast")
             .unwrap();
     for (path, code) in &crates()["engine"] {
         assert!(
@@ -226,8 +226,10 @@ fn checker_and_protocols_depend_only_on_lower_layers() {
     ];
     let mut allowed = vec![("checker", &protocol_layer[..2])];
     allowed.extend(
-        ["postgres", "mysql", "redis", "amqp", "sqs", "s3", "sql"]
-            .map(|name| (name, &protocol_layer[..])),
+        [
+            "postgres", "mysql", "redis", "amqp", "kafka", "sqs", "s3", "sql",
+        ]
+        .map(|name| (name, &protocol_layer[..])),
     );
     allowed.push(("test-support", &[]));
     let dependency = Regex::new(r"(?m)^rehearsal-([a-z0-9-]+)").unwrap();

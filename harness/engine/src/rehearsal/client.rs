@@ -12,11 +12,13 @@ use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
 use rehearsal_core::text::root_cause;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::lookup::lookup_body;
+use rehearsal_manifest::protocol::kafka::KEY_ATTRIBUTE;
 use rehearsal_manifest::sample::{self, Sample};
 use rehearsal_manifest::{
     JobList, Lookup, Manifest, PathStep, Selector, Submit, SubmitCommand, SubmitToQueue, Template,
     UnknownPlaceholder, render_json,
 };
+use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::http::job_in_reply;
 use reqwest::Method;
 use reqwest::redirect::Policy;
@@ -380,8 +382,14 @@ impl Client {
                     .await?;
             }
         }
-        self.enqueue(&dependency, queue, &with_id(&message.body), submission)
-            .await
+        self.enqueue(
+            &dependency,
+            queue,
+            &with_id(&message.body),
+            None,
+            submission,
+        )
+        .await
     }
 
     /// Returns the address at which a client reaches the process `role`, through a proxy.
@@ -525,7 +533,15 @@ impl Client {
             Ok(body) => body.to_string(),
             Err(error) => return Ok(ClientResponse::no_reply(error.to_string())),
         };
-        self.enqueue(&put.dependency, &put.queue, &body, submission)
+        let key = put
+            .key
+            .as_ref()
+            .map(|key| key.render(&|name: &str| self.placeholder_value(submission, name)));
+        let key = match key.transpose() {
+            Ok(key) => key,
+            Err(error) => return Ok(ClientResponse::no_reply(error.to_string())),
+        };
+        self.enqueue(&put.dependency, &put.queue, &body, key, submission)
             .await
     }
 
@@ -534,9 +550,20 @@ impl Client {
         dependency: &DependencyName,
         queue: &str,
         body: &str,
+        key: Option<String>,
         submission: &SubmissionRequest,
     ) -> Result<ClientResponse, RehearsalError> {
-        let message_id = self.dependencies.put(dependency, queue, body, None).await?;
+        let key = key.map(|key| {
+            vec![Attribute {
+                name: KEY_ATTRIBUTE.to_owned(),
+                value: key.into(),
+                data_type: None,
+            }]
+        });
+        let message_id = self
+            .dependencies
+            .put(dependency, queue, body, key.as_deref())
+            .await?;
         let queue_messages =
             self.dependencies
                 .created_queue_messages(dependency, queue, &message_id);

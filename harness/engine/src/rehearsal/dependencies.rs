@@ -155,6 +155,12 @@ impl Dependencies {
         errors
     }
 
+    pub(super) fn all_queues(&self) -> impl Iterator<Item = &dyn Queues> {
+        self.provided
+            .values()
+            .filter_map(|provided| provided.lease.queues())
+    }
+
     fn try_queues(&self, dependency: &DependencyName) -> Option<&dyn Queues> {
         self.provided.get(dependency)?.lease.queues()
     }

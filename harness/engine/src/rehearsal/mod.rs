@@ -64,6 +64,7 @@ use rehearsal_core::ids::{
 use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::{self, Sample};
+use rehearsal_proxy::dependency::Queues;
 use rehearsal_proxy::intercept::{Interceptor as _, ProxyEvent};
 
 use self::bypass::BypassAudit;
@@ -84,6 +85,7 @@ pub use commands::OperatorOutput;
 pub use consumption::ConsumptionMode;
 pub use error::{BacklogError, RehearsalError};
 pub use rehearsal_proxy::call::Conflict;
+pub use rehearsal_proxy::dependency::Partitioning;
 
 pub use coordinator::{
     AnsweredCall, DeliveryOrder, ExpireError, Hit, LooseEnds, RecordedCall, SurveyedCall,
@@ -430,6 +432,23 @@ impl Rehearsal {
     /// Fails if a database does not answer.
     pub async fn advance_new_sequences(&self) -> Result<(), RehearsalError> {
         Ok(self.dependencies.advance_new_sequences().await?)
+    }
+
+    /// Asks `process` to pass its partitions on to a peer. Returns whether it is in any group.
+    pub fn rebalance(&self, process: &Incarnation) -> bool {
+        let caller = rehearsal_core::ids::Caller::Process(process.clone());
+        let mut is_member = false;
+        for queues in self.dependencies.all_queues() {
+            is_member |= queues.rebalance(&caller);
+        }
+        is_member
+    }
+
+    /// Returns whether a broker must give two messages to the same consumer, one after the other.
+    pub fn has_ordered_messages(&self) -> bool {
+        self.dependencies
+            .all_queues()
+            .any(Queues::has_ordered_messages)
     }
 
     /// Makes a broker cancel its consumers, as it does when the node of a queue fails. Returns how

@@ -9,6 +9,7 @@ use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_manifest::protocol::{CallPattern, Capability};
 use rehearsal_manifest::{Manifest, Process, Provide};
 use rehearsal_process::snapshot::Snapshots;
+use rehearsal_proxy::dependency::Partitioning;
 
 use super::coordinator::DeliveryOrder;
 use super::overrides::Overrides;
@@ -46,6 +47,7 @@ pub struct Plan {
     enqueued: BTreeSet<MessageName>,
     client_timeout: Option<Duration>,
     delivery_order: DeliveryOrder,
+    partitioning: Partitioning,
     finds_children: bool,
     bodies: BTreeMap<MessageName, serde_json::Value>,
     expected_exits: Vec<ExpectedExit>,
@@ -243,6 +245,14 @@ impl Plan {
 
     pub fn set_delivery_order(&mut self, order: DeliveryOrder) {
         self.delivery_order = order;
+    }
+
+    pub fn set_partitioning(&mut self, partitioning: Partitioning) {
+        self.partitioning = partitioning;
+    }
+
+    pub(super) fn partitioning(&self) -> Partitioning {
+        self.partitioning
     }
 
     pub(super) fn delivery_order(&self) -> DeliveryOrder {

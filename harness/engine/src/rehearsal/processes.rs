@@ -847,7 +847,7 @@ impl Processes {
                          `calls`, a LISTEN, or the same statement twice)"
                             .to_owned()
                     }
-                    Some(ReceiveMode::Popped | ReceiveMode::Pushed)
+                    Some(ReceiveMode::Popped | ReceiveMode::Pushed | ReceiveMode::Assigned)
                         if process.ready.is_first_receive(dependency) =>
                     {
                         "a poll of its queue".to_owned()
@@ -929,6 +929,13 @@ impl Processes {
                     current.incarnation
                 ),
             });
+        }
+        let caller = Caller::Process(current.incarnation.clone());
+        for (name, provided) in &self.0.dependencies.provided {
+            if let Err(error) = provided.lease.on_exit(&caller, !self.0.real_time).await {
+                let reason = format!("cannot remove {caller} from `{name}`: {error}");
+                coordinator.history().append(Event::HarnessError { reason });
+            }
         }
         // The list is complete only now. A reply that arrives after the exit can still deliver or
         // delete a message.

@@ -97,6 +97,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
                 outcome.test.site.owner(),
                 &outcome.test.against,
                 outcome.test.races_its_repeat(),
+                outcome.test.awaits_acknowledgment,
             ))
             .or_default();
         // Pairs are tested in random order, so they have no neighbors and form one window.
@@ -183,6 +184,7 @@ pub(crate) fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
             | ReasonId::FollowUpFailed
             | ReasonId::FaultIncomplete
             | ReasonId::Deadlock
+            | ReasonId::Evicted
             | ReasonId::UniqueViolation => {
                 return None;
             }

@@ -44,11 +44,13 @@ pub enum FaultKind {
     KillChild,
     /// The broker cancels its consumers before the message is submitted.
     CancelConsumer,
+    /// A Kafka group asks the process for its partitions during a job, and gives them to another instance.
+    Rebalance,
 }
 
 impl FaultKind {
     /// All kinds, in the order in which reports list them.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Kill,
         Self::Terminate,
         Self::LostRequest,
@@ -66,6 +68,7 @@ impl FaultKind {
         Self::BadMessage,
         Self::KillChild,
         Self::CancelConsumer,
+        Self::Rebalance,
     ];
 
     /// The faults that cause most of the bugs that teams report.
@@ -106,6 +109,7 @@ impl FaultKind {
             Self::KillChild => "kill-child",
             Self::CancelConsumer => "cancel-consumer",
             Self::Paused => "paused",
+            Self::Rebalance => "rebalance",
         }
     }
 
@@ -131,7 +135,7 @@ impl FaultKind {
 
     /// Returns whether the fault holds one instance while another one gets its message.
     pub fn overlaps(self) -> bool {
-        matches!(self, Self::Redelivered | Self::Paused)
+        matches!(self, Self::Redelivered | Self::Paused | Self::Rebalance)
     }
 
     /// Returns whether the fault also hits every retry of its call.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use rehearsal_core::call::PartitionUse;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName};
 use rehearsal_core::normalized::{NormalizedCall, Signature, SqlDetail};
@@ -63,6 +64,9 @@ pub(crate) struct FlowCall {
     /// The name of the job that the call enqueues, takes or finishes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) job: Option<String>,
+    /// See [`AnsweredCall::partition`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) partition: Option<Box<PartitionUse>>,
 }
 
 /// The code that makes a call.
@@ -209,6 +213,7 @@ impl FlowCall {
             is_awaited: answered.is_awaited,
             source: None,
             job: answered.job.clone(),
+            partition: answered.partition.clone(),
         }
     }
 

@@ -108,11 +108,13 @@ pub enum ReasonId {
     Deadlock,
     /// In a race, a statement violated a unique constraint.
     UniqueViolation,
+    /// A running consumer lost its partitions, because it was silent for too long.
+    Evicted,
 }
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 14] = [
+    const OWN: [Self; 15] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -127,6 +129,7 @@ impl ReasonId {
         Self::SlowRecovery,
         Self::Deadlock,
         Self::UniqueViolation,
+        Self::Evicted,
     ];
 
     /// Returns the stable ID, such as `message-lost`.
@@ -148,6 +151,7 @@ impl ReasonId {
             Self::SlowRecovery => "slow-recovery",
             Self::Deadlock => "deadlock",
             Self::UniqueViolation => "unique-violation",
+            Self::Evicted => "evicted",
         }
     }
 

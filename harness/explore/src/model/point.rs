@@ -112,6 +112,10 @@ pub struct TestCase {
     /// In a race: whether both jobs run in one process, so that they share its memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_one_process: bool,
+    /// For a kill: whether the call is held until the process has acknowledged its work anyway, by a commit
+    /// or by a reply to its client. With two messages, the second is submitted during the hold.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_acknowledgment: bool,
     /// The site as the user sees it, without its process, such as `after "DeleteMessage"`.
     pub location: String,
     /// The locations of the equivalent crash points that this test covers too.
@@ -220,7 +224,11 @@ impl TestCase {
         let parts = self
             .parts()
             .map(|part| (part.fault, part.site.masked(), part.every));
-        TestKey(parts.collect(), self.load(), self.in_one_process)
+        TestKey(
+            parts.collect(),
+            self.load(),
+            self.in_one_process || self.awaits_acknowledgment,
+        )
     }
 
     pub(crate) fn load(&self) -> Load {
@@ -228,7 +236,8 @@ impl TestCase {
             kind: self.kind.clone(),
             messages: self.messages,
             against: self.against.clone(),
-            is_race: self.fault == FaultKind::Race && self.messages > 1,
+            is_race: (self.fault == FaultKind::Race || self.awaits_acknowledgment)
+                && self.messages > 1,
         }
     }
 
@@ -256,7 +265,10 @@ impl TestCase {
     pub fn id(&self) -> String {
         let ids = self.parts().map(|part| {
             let outline = part.site.crash_point().map(|point| {
-                let name = point.call.masked().names().swap_remove(0);
+                let mut name = point.call.masked().names().swap_remove(0);
+                if part.awaits_acknowledgment {
+                    name = format!("{name}, held for {} messages", part.messages);
+                }
                 (
                     &point.process,
                     &point.call.dependency,

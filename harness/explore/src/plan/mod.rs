@@ -4,6 +4,7 @@
 //! first case. Points at which a fault has the same result form a *group*, which needs only one
 //! test. A *gap* tells the user what the plan cannot test.
 
+mod overtaken;
 pub(crate) mod race;
 pub(crate) mod selection;
 pub(crate) mod uncompared;
@@ -106,6 +107,9 @@ impl TestPlan {
                     }
                     _ => planner.tests(&traces[&load], &idle, &mut coverage.gaps),
                 });
+                if *fault == FaultKind::Kill && !request.every {
+                    found.extend(planner.overtaken_kills(&traces[&load], flow));
+                }
             }
             found.sort_by_cached_key(|test| {
                 let point = test.site.crash_point();
@@ -699,6 +703,34 @@ impl Planner<'_> {
         tests
     }
 
+    /// See [`overtaken`].
+    fn overtaken_kills(&self, traces: &Traces, flow: &Flow) -> Vec<TestCase> {
+        let roles = self.roles();
+        let mut tests = Vec::new();
+        for point in traces
+            .first_message
+            .points()
+            .iter()
+            .filter(|point| roles.contains(&&point.process))
+        {
+            for awaited in overtaken::acknowledgments(flow, point) {
+                let location = format!(
+                    "{}, held for {}",
+                    point.location(self.known),
+                    awaited.describe()
+                );
+                tests.push(TestCase {
+                    awaits_acknowledgment: true,
+                    messages: awaited.messages(),
+                    ..self.at(Site::Call(point.clone()), location)
+                });
+            }
+        }
+        // With `--messages`, there are no controls for a single message. Those for two run on demand.
+        tests.retain(|test| test.messages > 1 || self.load.messages == 1);
+        tests
+    }
+
     /// Returns two tests for each top-level field of a queue message, except for those that identify
     /// the message. Without its ID, a system could not record what it has rejected.
     fn bad_fields(&self) -> Vec<TestCase> {
@@ -746,7 +778,8 @@ impl Planner<'_> {
                 && (request.every || self.fault.overlaps() || self.fault.dooms_job())
                 && request.processes.is_empty()
                 && manifest.processes.len() > 1;
-            let gets_no_messages = self.fault == FaultKind::Redelivered && !consumes;
+            let gets_no_messages = self.fault == FaultKind::Redelivered && !consumes
+                || self.fault == FaultKind::Rebalance && !manifest.has_partitions(role);
             request.selects(role) && process.instances > 0 && !is_pointless && !gets_no_messages
         });
         roles.map(|(role, _)| role).collect()
@@ -808,7 +841,8 @@ impl Planner<'_> {
         let applies = |step: &&Step| {
             step.point.process == *role
                 && self.fits(&step.point, step.is_durable)
-                && (self.fault != FaultKind::Redelivered || step.holds_message)
+                && (!matches!(self.fault, FaultKind::Redelivered | FaultKind::Rebalance)
+                    || step.holds_message)
         };
         let may_merge =
             self.fault.can_follow() && self.fault.fails_call() && !self.scope.request.thorough;
@@ -910,6 +944,7 @@ impl Planner<'_> {
             kind: self.load.kind.clone(),
             against: None,
             in_one_process: false,
+            awaits_acknowledgment: false,
             messages: self.load.messages,
             every: self.scope.request.every,
             then: None,

@@ -179,6 +179,7 @@ fn describe(test: &TestCase) -> String {
         FaultKind::Kill => "killed".to_owned(),
         FaultKind::Terminate => "gets SIGTERM".to_owned(),
         FaultKind::KillChild => "a child is killed".to_owned(),
+        FaultKind::Rebalance => "the group rebalances".to_owned(),
         FaultKind::CancelConsumer => "the consumer is canceled".to_owned(),
         FaultKind::Hang => format!("{call} gets no reply"),
         FaultKind::BadMessage => format!("gets a message {}", test.location),

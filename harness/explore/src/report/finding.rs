@@ -16,6 +16,7 @@ use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
 use crate::model::point::TestCase;
 use crate::plan::TestPlan;
+use crate::report::kafka;
 use crate::report::place::Place;
 use crate::report::shape::{Diagnosis, Owner};
 use crate::report::wording;
@@ -38,7 +39,9 @@ pub struct Finding {
     /// The sentence that explains the shape with the names of the calls.
     pub(crate) cause: Option<String>,
     /// The usual fix for the shape.
-    pub(crate) fix: Option<&'static str>,
+    pub(crate) fix: Option<String>,
+    /// The Kafka topic, partition and group.
+    pub(crate) partition: Option<String>,
     /// The place of the fault in the source code, if it is known.
     pub(crate) place: Option<Place>,
 }
@@ -246,10 +249,13 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
         let store = differences.first().map(|difference| difference.store_kind);
         // Advice about requests does not fit an earlier write that only leads to them.
         let fits = |store: &StoreKind| *store != StoreKind::Requests || blamed.kind.is_request();
-        wording::fix(shape, store.filter(fits))
+        wording::fix(shape, store.filter(fits)).to_owned()
     });
+    let kafka = kafka::Suspects::new(flow, lead.window.example(), lead.diagnosis.cause);
+    let (kafka_cause, kafka_fix) = kafka.explain().unzip();
     Finding {
-        fix,
+        fix: kafka_fix.or(fix),
+        partition: kafka.partition(),
         title: wording::title(flow, &lead.window),
         place: Place::of(flow, &lead.window),
         damage: keys,
@@ -257,10 +263,8 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
         owner,
         tests: tests.iter().map(|outcome| outcome.test.clone()).collect(),
         differences,
-        cause: lead
-            .diagnosis
-            .cause
-            .map(|cause| wording::cause(flow, &lead.window, cause)),
+        cause: kafka_cause
+            .or_else(|| Some(wording::cause(flow, &lead.window, lead.diagnosis.cause?))),
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod diagram;
 pub(crate) mod exploration;
 pub(crate) mod finding;
 pub mod gate;
+mod kafka;
 pub(crate) mod place;
 pub(crate) mod results;
 pub(crate) mod shape;

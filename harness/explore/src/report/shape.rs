@@ -213,6 +213,13 @@ impl<'a, 'w> Suspects<'a, 'w> {
         if has_reason(ReasonId::Deadlock) {
             return Some((Shape::Deadlock, self.flow.target(&example.test)?));
         }
+        if example.test.awaits_acknowledgment && self.window.key.kind != Mark::Duplicated {
+            let mut effects = self.rest.iter().chain(&self.done).copied();
+            return Some((
+                Shape::AcknowledgedTooEarly,
+                effects.find(|call| call.kind == CallKind::Acknowledge)?,
+            ));
+        }
         if example.test.fault == FaultKind::Race {
             let point = example.test.site.crash_point()?;
             if has_reason(ReasonId::UniqueViolation) {

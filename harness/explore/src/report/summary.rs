@@ -559,6 +559,12 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     let mut facts = Vec::from_iter(finding.place.as_ref().map(Place::fact));
     facts.extend(
         finding
+            .partition
+            .as_ref()
+            .map(|partition| Fact::new("kafka", partition)),
+    );
+    facts.extend(
+        finding
             .cause
             .as_ref()
             .map(|cause| Fact::new("cause", cause)),
@@ -572,7 +578,7 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     facts.push(Fact::new("result", damage.join("\n")));
     match &finding.owner {
         Owner::Application => {
-            facts.extend(finding.fix.map(|fix| Fact::new("fix", fix)));
+            facts.extend(finding.fix.as_ref().map(|fix| Fact::new("fix", fix)));
         }
         Owner::Library { name, behavior, fix } => facts.extend([
             Fact::new("owner", format!("the library: {name} {behavior}")),

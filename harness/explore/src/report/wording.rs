@@ -158,6 +158,13 @@ fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
         };
         return describe_fault(flow, test, more);
     }
+    if let Some(held) = flow.target(test).filter(|_| test.awaits_acknowledgment) {
+        return format!(
+            "`{}` dies during a slow {}",
+            test.site.owner(),
+            flow.quote(held)
+        );
+    }
     let place = match window
         .bounds(flow)
         .map(|bound| bound.map(|call| flow.quote(call)))
@@ -223,6 +230,7 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
             };
             format!("{other} runs while {held} is about to send {call}")
         }
+        FaultKind::Rebalance => format!("the group rebalances while `{process}` is at {call}"),
         FaultKind::CancelConsumer => format!("`{dependency}` cancels its consumers"),
         FaultKind::Hang => format!("`{process}` never gets a reply to {call}"),
         FaultKind::PermanentError => format!("`{process}` gets a permanent error from {call}"),

@@ -14,6 +14,7 @@ use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{
     AnsweredCall, Conflict, Hit, Passed, Reason, RehearsalError, Stride,
 };
+use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_run::{Interrupt, Slot};
 
 use crate::compare::{Comparison, Difference, DifferenceKind, State};
@@ -557,9 +558,9 @@ impl<'a> Trial<'a> {
     /// (`dead-thread`).
     fn needs_follow_up(&self) -> bool {
         // A race has a second message already.
-        let test = self
-            .test
-            .filter(|test| !test.every && test.fault != FaultKind::Race);
+        let test = self.test.filter(|test| {
+            !test.every && test.fault != FaultKind::Race && !test.awaits_acknowledgment
+        });
         test.is_some_and(|test| {
             // A second copy of a sample works on the same rows, and so shows little.
             self.forces_follow_up
@@ -1059,7 +1060,18 @@ fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
         ReasonId::UniqueViolation,
         "a statement violated a unique constraint",
     );
+    let eviction = ended.entries.iter().find_map(|entry| match &entry.event {
+        Event::Evicted {
+            caller,
+            reason,
+            receipts,
+        } if !receipts.is_empty() => Some(format!(
+            "{caller} lost its partitions during a job, because {reason}"
+        )),
+        _ => None,
+    });
     let conflicts = [
+        eviction.as_deref().map(|text| (ReasonId::Evicted, text)),
         has(Conflict::Deadlock).then_some(deadlock),
         // After other faults, a unique key is how a retry finds out that its work is done.
         (is_race && has(Conflict::UniqueViolation)).then_some(violation),
@@ -1101,7 +1113,7 @@ async fn skip_visibility_timeouts(deployment: &Deployment) -> bool {
         let consumes = &deployment.manifest().processes[&process.role].consumes;
         let times_out = consumes.iter().any(|(dependency, _)| {
             let mode = deployment.manifest().protocol_of(dependency).receive_mode();
-            mode != Some(rehearsal_manifest::protocol::ReceiveMode::Pushed)
+            !mode.is_some_and(ReceiveMode::is_subscription)
         });
         // Expiring such a lease would hide a job that a live worker never gives up.
         let renews = consumes.iter().any(|(dependency, queue)| {

@@ -197,10 +197,30 @@ impl Activity<'_> {
             || !self.calls.running.contains_key(caller)
             // Extending a lease does not count: it is part of the retry loop (`extend-then-drop`).
             || self.calls.after(*first).any(|answered| {
-                answered.received + answered.settled > 0
-                    && answered.call.incarnation == *caller
+                // Spring Kafka fetches a record again for each of its attempts.
+            let has_next = answered.received > 0 && answered.partition.is_none();
+            (has_next || answered.settled > 0) && answered.call.incarnation == *caller
                     && !failing.is_some_and(|call| call.covers(&answered.call.normalized))
             })
+    }
+
+    /// Returns whether `process` has settled a message since it received the one that it had at `held`.
+    pub(crate) fn has_acknowledged(&self, process: &Incarnation, held: Instant) -> bool {
+        let own = self
+            .calls
+            .answered
+            .iter()
+            .rev()
+            .filter(|answered| answered.call.incarnation == *process);
+        own.take_while(|answered| answered.received == 0 || answered.answered > held)
+            .any(|answered| answered.settled > 0)
+    }
+
+    /// Returns whether `process` has received any message by `time`.
+    pub(crate) fn has_received(&self, process: &Incarnation, time: Instant) -> bool {
+        self.calls
+            .by(process)
+            .any(|answered| answered.received > 0 && answered.answered <= time)
     }
 
     /// Returns whether `process` has an unsettled message, or gets work in a way that the harness
@@ -399,7 +419,13 @@ pub(crate) fn longest_pause(
     routine: &Routine,
     limit: Duration,
 ) -> Duration {
-    let work = || calls.iter().filter(|call| routine.is_work(call));
+    // The wait for a Kafka client's periodic commit is no part of the job.
+    let is_commit = |call: &AnsweredCall| call.partition.is_some() && call.settled > call.received;
+    let work = || {
+        calls
+            .iter()
+            .filter(|call| routine.is_work(call) && !is_commit(call))
+    };
     let pauses = work().zip(work().skip(1));
     let pauses = pauses.map(|(earlier, later)| later.answered - earlier.answered);
     pauses
@@ -635,5 +661,18 @@ mod tests {
             longest_pause(&calls, &routine(), Duration::MAX),
             Duration::from_millis(900)
         );
+    }
+
+    #[test]
+    fn acknowledgment_of_an_earlier_job_does_not_count() {
+        for (answered, expected) in [
+            (vec![receive(10), delete(20), receive(30)], false),
+            (vec![receive(30), receive(60), delete(70)], true),
+        ] {
+            let is_acknowledged = ask(&started(&answered), 100, |activity| {
+                activity.has_acknowledged(&worker(1, 1), at(50))
+            });
+            assert_eq!(is_acknowledged, expected);
+        }
     }
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{FaultId, Incarnation};
 use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times, shutdown_hold};
+use rehearsal_engine::rehearsal::Partitioning;
 use rehearsal_engine::rehearsal::{DeliveryOrder, ExpectedExit, Hit, Plan, Reason, RehearsalError};
 use rehearsal_manifest::{Manifest, Process, Submit};
 use rehearsal_run::Slot;
@@ -33,6 +34,9 @@ const STARTUP_HOLD: Duration = Duration::from_secs(3);
 
 /// How long a job may wait for a free worker's poll. `JobRunr` has the longest interval, of 15 seconds.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(17);
+
+/// By default, Kafka clients commit every five seconds, and send a heartbeat at least that often.
+const KAFKA_PERIOD: Duration = Duration::from_secs(6);
 
 /// Runs the part of a test that precedes its recovery.
 pub(crate) struct FaultPhase<'a> {
@@ -77,6 +81,9 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
     if test.messages == 1 && !test.fault.overlaps() && !test.races_its_repeat() {
         plan.set_delivery_order(DeliveryOrder::Spaced);
     }
+    if test.awaits_acknowledgment && test.messages > 1 {
+        plan.set_partitioning(Partitioning::Together);
+    }
     if test.fault == FaultKind::Race {
         // The client must not give up on a request because the harness holds it.
         plan.set_client_timeout(manifest.limits.step.max(3 * manifest.limits.idle));
@@ -100,6 +107,7 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         plan.set_instances(role.clone(), process.instances.max(2));
         if test.fault == FaultKind::Race && !test.races_at_startup() {
             plan.set_delivery_order(DeliveryOrder::Spread);
+            plan.set_partitioning(Partitioning::Apart);
         }
     }
     if let Some(fault) = engine_fault(test, manifest, &Routine::default(), None)
@@ -135,6 +143,7 @@ fn engine_fault(
 ) -> Option<Fault> {
     let point = part.site.crash_point()?;
     let effect = match part.fault {
+        FaultKind::Kill if part.awaits_acknowledgment => Effect::Hold(None),
         FaultKind::Kill => Effect::Signal(Signal::SIGKILL),
         FaultKind::Terminate => Effect::Signal(Signal::SIGTERM),
         FaultKind::LostRequest => Effect::LoseRequest,
@@ -157,6 +166,7 @@ fn engine_fault(
         FaultKind::Redelivered
         | FaultKind::Race
         | FaultKind::Hang
+        | FaultKind::Rebalance
         | FaultKind::Paused
         | FaultKind::Restart => Effect::Hold(None),
     };
@@ -254,7 +264,8 @@ impl FaultPhase<'_> {
             .messages
             .submit_of(test.kind.as_deref());
         let is_direct = submit.is_direct();
-        let holds_first = test.fault.overlaps() || test.fault == FaultKind::Race;
+        let holds_first =
+            test.fault.overlaps() || test.fault == FaultKind::Race || test.awaits_acknowledgment;
         (injected.rejection, injected.shortfall) = if test.fault == FaultKind::Restart && is_direct
         {
             // A broker can deliver a message before it has stored and confirmed it.
@@ -323,6 +334,9 @@ impl FaultPhase<'_> {
             };
             if part.fault == FaultKind::Race || part.fault.overlaps() {
                 self.deployment.release_deliveries();
+            }
+            if part.awaits_acknowledgment {
+                injected.has_timed_out = self.kill_after_acknowledgment(part, fault, &hit).await?;
             }
             if part.fault == FaultKind::Hang {
                 injected.endless_wait = self.wait_for_timeout(fault, &hit).await;
@@ -442,12 +456,80 @@ impl FaultPhase<'_> {
                 let restarted = rehearsal.restart_dependency(part.site.dependency()).await;
                 restarted.map(|()| None)
             }
+            FaultKind::Rebalance => self.rebalance(part, hit).await,
             kind if kind.overlaps() => self.overlap(part, hit).await,
             _ => return Ok(None),
         };
         // This also releases a call that the fault holds.
         rehearsal.disarm(fault);
         result
+    }
+
+    /// Kills the process at `hit` once it has acknowledged the work that is held there. If it does not,
+    /// the plain kill at that call shows the same. Returns whether the held call timed out instead.
+    async fn kill_after_acknowledgment(
+        &self,
+        test: &TestCase,
+        fault: FaultId,
+        hit: &Hit,
+    ) -> Result<bool, RehearsalError> {
+        let deployment = self.deployment;
+        self.submit(2, test.messages).await?;
+        let is_job =
+            deployment.activity(|activity| activity.has_received(&hit.incarnation, hit.at));
+        let has_acknowledged = || {
+            if is_job {
+                deployment.activity(|activity| activity.has_acknowledged(&hit.incarnation, hit.at))
+            } else {
+                !deployment.is_submitting()
+            }
+        };
+        let is_held = || deployment.activity(|activity| activity.is_open(hit.call));
+        deployment.abandon(hit.call);
+        deployment
+            .wait_until(KAFKA_PERIOD + self.pace.job_pause(), || {
+                has_acknowledged() || !is_held()
+            })
+            .await;
+        let has_timed_out = !is_held();
+        if has_acknowledged() && !has_timed_out {
+            deployment
+                .rehearsal()
+                .signal_one(hit.incarnation.clone(), Signal::SIGKILL)
+                .await?;
+        }
+        deployment.rehearsal().disarm(fault);
+        Ok(has_timed_out)
+    }
+
+    /// Asks the held process for its partitions. A careful client gives them up only after its job, so
+    /// it is no shortfall if no other instance takes over during the hold.
+    async fn rebalance(
+        &self,
+        test: &TestCase,
+        hit: &Hit,
+    ) -> Result<Option<String>, RehearsalError> {
+        let rehearsal = self.deployment.rehearsal();
+        self.submit(2, test.messages).await?;
+        if !rehearsal.rebalance(&hit.incarnation) {
+            return Ok(Some("the process is not a member of a group".to_owned()));
+        }
+        // One heartbeat tells the held process, and another its peer. A longer hold could end a session.
+        if self.skip_to_takeover(hit, hit.at, KAFKA_PERIOD).await {
+            wait_until(rehearsal.manifest().limits.idle, || {
+                self.are_others_done(&hit.incarnation, hit.at)
+            })
+            .await;
+        }
+        Ok(None)
+    }
+
+    /// Skips up to `limit` although `hit` is held. Returns whether another instance has worked after `since`.
+    async fn skip_to_takeover(&self, hit: &Hit, since: Instant, limit: Duration) -> bool {
+        self.deployment.rehearsal().timekeeper().abandon(hit.call);
+        self.deployment
+            .wait_until(limit, || self.has_taken_over(&hit.incarnation, since))
+            .await
     }
 
     /// Waits until the caller gives up on a held call. Returns how long it has waited if it does not.
@@ -610,8 +692,8 @@ impl FaultPhase<'_> {
             Ok((has_run, is_late))
         };
         let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
-        // A process that runs one job at a time has no such race.
-        let unopposed = (!has_run && !test.in_one_process)
+        // A process that runs one job at a time has no such race, and neither has one partition.
+        let unopposed = (!has_run && !test.in_one_process && !rehearsal.has_ordered_messages())
             .then(|| "no other job or request ran while the call was held".to_owned());
         Ok((
             rejection.map(|rejection| rejection.reason).or(unopposed),
@@ -723,6 +805,10 @@ impl FaultPhase<'_> {
             // No takeover is expected, but another instance may still try and be blocked.
             (false, false) => self.pace.job_pause() + BLOCKED,
         };
+        // A peer learns of a free partition with its next heartbeat, which is not a call.
+        if has_expired && rehearsal.manifest().has_partitions(&held.role) {
+            self.skip_to_takeover(hit, since, MAX_POLL_INTERVAL).await;
+        }
         let has_taken_over = || self.has_taken_over(held, since);
         if !wait_until(self.pace.job_pause(), has_taken_over).await {
             self.slot.release();

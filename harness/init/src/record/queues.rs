@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::protocol::amqp::AMQP;
+use rehearsal_manifest::protocol::kafka::KafkaConfig;
 use rehearsal_manifest::{Editor, Manifest, NewValue};
 use rehearsal_redis::proxy::{Command, RedisRequest};
 
 use super::names::yaml_string;
 use super::observed::ObservedRun;
+use crate::draft::kafka_queue;
 use crate::draft::manifest_name;
 
 /// Adds the queues of each dependency that has none. Returns a description of each addition.
@@ -19,6 +21,15 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         .iter()
         .filter(|(_, dependency)| dependency.preset.is_none())
     {
+        if let Some(config) = dependency.config.get::<KafkaConfig>() {
+            added.extend(add_subscriptions(
+                editor,
+                name,
+                config,
+                &undeclared(runs, name).collect(),
+            ));
+            continue;
+        }
         let mut queues = BTreeMap::new();
         if dependency.config.queues().is_empty() {
             let commands = runs.iter().map(|run| {
@@ -43,6 +54,49 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
                 .iter()
                 .filter_map(|(key, value)| insert(editor, name, key, value)),
         );
+    }
+    added
+}
+
+/// Declares each of the Kafka `subscriptions`, which are `TOPIC` or `TOPIC@GROUP`.
+fn add_subscriptions(
+    editor: &mut Editor,
+    dependency: &DependencyName,
+    config: &KafkaConfig,
+    subscriptions: &BTreeSet<&String>,
+) -> Vec<String> {
+    let mut added = Vec::new();
+    for subscription in subscriptions {
+        let (topic, group) = subscription.split_once('@').unwrap_or((subscription, ""));
+        let usual_name = manifest_name(topic);
+        // `--submit` declares a topic before its group is known.
+        let incomplete = config.queue_for(topic, None);
+        let path = [
+            "dependencies",
+            dependency.as_str(),
+            "queues",
+            incomplete.unwrap_or(&usual_name),
+        ];
+        if incomplete.is_some() && !editor.has(&[&path[..], &["group"]].concat()) {
+            let inserted = editor.insert(&path, "group", &NewValue::Line(yaml_string(group)), &[]);
+            added.extend(
+                inserted
+                    .ok()
+                    .map(|()| format!("{}.group: {group}", path.join("."))),
+            );
+        } else {
+            let name = if editor.has(&path) {
+                manifest_name(subscription)
+            } else {
+                usual_name
+            };
+            added.extend(insert(
+                editor,
+                dependency,
+                &name,
+                &kafka_queue(&name, subscription),
+            ));
+        }
     }
     added
 }

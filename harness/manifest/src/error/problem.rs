@@ -243,6 +243,12 @@ pub enum ManifestErrorKind {
     #[error("queue `{queue}` cannot be its own dead-letter queue")]
     #[diagnostic(help("use a different queue"))]
     SelfDeadLetter { queue: String },
+    #[error("invalid topic name `{topic}`")]
+    #[diagnostic(help("use up to {max_len} letters, digits, dots, underscores and hyphens"))]
+    TopicName { topic: String, max_len: usize },
+    #[error("the queues `{first}` and `{second}` have the same topic and group")]
+    #[diagnostic(help("remove one of them, or give it another `group`"))]
+    SameTopicAndGroup { first: String, second: String },
     #[error("cannot submit messages to queue `{queue}`: it has no `insert` statement")]
     #[diagnostic(help(
         "add `insert: insert into … values ($1::jsonb) returning id` to the queue, or submit \

@@ -612,6 +612,18 @@ impl Manifest {
         })
     }
 
+    /// Returns whether `role` consumes from a broker that assigns partitions to it.
+    pub fn has_partitions(&self, role: &RoleName) -> bool {
+        let mut queues = self
+            .processes
+            .get(role)
+            .into_iter()
+            .flat_map(|process| &process.consumes);
+        queues.any(|(broker, _)| {
+            self.protocol_of(broker).receive_mode() == Some(ReceiveMode::Assigned)
+        })
+    }
+
     /// Returns a warning if the manifest gives no way to detect that the system is idle.
     ///
     /// SQS needs no configuration for this, because its consumers are detected from their polling.

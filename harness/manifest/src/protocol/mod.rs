@@ -10,6 +10,7 @@ mod call_pattern;
 mod call_pattern_tests;
 mod config;
 pub mod http;
+pub mod kafka;
 pub mod mysql;
 pub mod postgres;
 pub mod redis;

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use super::{Protocol, QueueOperation, amqp, http, mysql, postgres, redis, s3, smtp, sqs};
+use super::{Protocol, QueueOperation, amqp, http, kafka, mysql, postgres, redis, s3, smtp, sqs};
 
 /// The built-in protocols, in the order that error messages list them.
 ///
@@ -17,6 +17,7 @@ const BUILT_IN: &[&dyn Protocol] = &[
     smtp::SMTP,
     mysql::MYSQL,
     s3::S3,
+    kafka::KAFKA,
 ];
 
 /// A node of an append-only linked list, which can be read without a lock.

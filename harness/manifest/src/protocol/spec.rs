@@ -161,6 +161,21 @@ pub enum ReceiveMode {
     Popped,
     /// The consumer runs an SQL statement that locks a table row or marks the row as taken.
     Claimed,
+    /// The consumer owns whole partitions of a log, and can read their messages again at will.
+    Assigned,
+}
+
+impl ReceiveMode {
+    /// Returns whether a consumer has a subscription. It then makes no call while it is idle, and keeps its
+    /// messages for as long as the subscription lasts.
+    pub fn is_subscription(self) -> bool {
+        matches!(self, Self::Pushed | Self::Assigned)
+    }
+
+    /// Returns whether only a consumer makes the call that receives.
+    pub fn reveals_consumers(self) -> bool {
+        self == Self::Polled || self.is_subscription()
+    }
 }
 
 /// The effect of a call on a queue message.

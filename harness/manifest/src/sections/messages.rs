@@ -126,6 +126,8 @@ pub struct SubmitToQueue {
     pub queue: String,
     /// The JSON body. Its string values may contain placeholders.
     pub body: serde_json::Value,
+    /// The key of a Kafka record.
+    pub key: Option<Template>,
 }
 
 /// The request that submits a message.
@@ -359,6 +361,9 @@ keys! {
         default: Described("none; required with `queue`"),
         example: r#"{ item: "${message.name}" }"#,
     }
+    /// With a Kafka `queue`: the record's key. It can contain placeholders. Messages with equal keys
+    /// share a partition, so they never race.
+    KEY("key") { shape: Text, default: Described("none"), example: "customer-7" }
     /// With `process`: the fields of a URL-encoded form to send instead of `body`. Values can
     /// contain placeholders.
     FORM("form") {
@@ -385,6 +390,8 @@ keys! {
     }
 }
 
+const KAFKA_SUBMIT: &str = "a `submit` with a Kafka `queue`";
+
 fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Submit> {
     let table = Table::read(cx, node, SubmitKeys::ALL, title.to_owned())?;
     let ways = [SubmitKeys::PROCESS, SubmitKeys::QUEUE, SubmitKeys::COMMAND];
@@ -395,6 +402,9 @@ fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<
             &[SubmitKeys::ENVIRONMENT, SubmitKeys::IMAGE],
             "a `submit` with `command`",
         );
+    }
+    if key != SubmitKeys::QUEUE {
+        table.reject(cx, &[SubmitKeys::KEY], KAFKA_SUBMIT);
     }
     if key == SubmitKeys::PROCESS {
         return read_request(cx, &table).map(Submit::Request);
@@ -449,20 +459,27 @@ fn read_queue_submit<'n>(
     key_path: &str,
 ) -> Option<SubmitToQueue> {
     let (dependency, queue) = read_queue(cx, node, key_path)?;
-    let is_table = cx.names.dependencies.get(dependency.as_str());
-    let is_table =
-        is_table.and_then(|names| names.protocol?.receive_mode()) == Some(ReceiveMode::Claimed);
-    if is_table && cx.queues_without_insert.contains(&queue) {
+    let names = cx.names.dependencies.get(dependency.as_str());
+    let mode = names.and_then(|names| names.protocol?.receive_mode());
+    if mode != Some(ReceiveMode::Assigned) {
+        table.reject(cx, &[SubmitKeys::KEY], KAFKA_SUBMIT);
+    }
+    if mode == Some(ReceiveMode::Claimed) && cx.queues_without_insert.contains(&queue) {
         return cx.fail(node.span, ManifestErrorKind::MissingInsert { queue });
     }
     let placeholders = Placeholders::for_submit(&cx.names);
     let body = table
         .require(cx, SubmitKeys::BODY)
         .and_then(|node| read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders));
+    let key = match table.text(cx, SubmitKeys::KEY)? {
+        Some((key, span)) => Some(cx.template(span, key, &placeholders)?),
+        None => None,
+    };
     Some(SubmitToQueue {
         dependency,
         queue,
         body: body?,
+        key,
     })
 }
 

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rehearsal_core::call::PartitionUse;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
 
@@ -100,6 +101,11 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Returns whether the client always waits for a reply before it continues.
     fn is_awaited(&self) -> bool {
         true
+    }
+
+    /// Returns the first Kafka partition that the request uses.
+    fn partition(&self) -> Option<&PartitionUse> {
+        None
     }
 
     /// Checks that the proxy can forward the request twice.

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 use rehearsal_clock::Obstacle;
+use rehearsal_core::ids::Caller;
 use rehearsal_core::ids::{CallId, DependencyName};
 use rehearsal_core::rows::{LoadError, Shift, Tables};
 use rehearsal_core::state::Store;
@@ -79,6 +80,16 @@ pub trait Lease: Send + Sync {
     /// Fails while a timer of that server is running.
     fn is_ready_to_skip(&self) -> Result<bool, Obstacle> {
         Ok(true)
+    }
+
+    /// Tells the lease that a process has exited, before its successor starts. With `skips_timeouts`, the
+    /// server must at once give up what it keeps for that process, such as its place in a group.
+    fn on_exit<'a>(
+        &'a self,
+        _process: &'a Caller,
+        _skips_timeouts: bool,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
     }
 
     fn queues(&self) -> Option<&dyn Queues> {
@@ -179,6 +190,16 @@ pub trait Queues: Send + Sync {
     /// none.
     fn cancel_consumers(&self) -> BoxFuture<'_, usize> {
         Box::pin(async { 0 })
+    }
+
+    /// Asks `process` to pass its partitions on to a peer. Returns whether it is in any group.
+    fn rebalance(&self, _process: &Caller) -> bool {
+        false
+    }
+
+    /// Returns whether the broker must give two of its messages to the same consumer, one after the other.
+    fn has_ordered_messages(&self) -> bool {
+        false
     }
 
     /// Returns the visibility timeout of a queue in seconds, if it has one.

@@ -29,8 +29,8 @@ pub use self::lease::{
 };
 pub use self::process::{LaunchError, ServerProcess};
 pub use self::provider::{
-    AddressOnly, ClockScope, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, Relays,
-    RunResources, ServerContext,
+    AddressOnly, ClockScope, DatabaseTemplate, LeaseRequest, Partitioning, ProgressFn, Provider,
+    Relays, RunResources, ServerContext,
 };
 pub use self::runtime::ProtocolRuntime;
 pub use self::server::{ConnectionLog, Login, ManagedServer, Server};

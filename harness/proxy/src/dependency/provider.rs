@@ -261,6 +261,19 @@ pub struct LeaseRequest<'a> {
     pub tag: String,
     /// The values of the manifest's `${setting.NAME}` placeholders, by name.
     pub settings: &'a BTreeMap<String, String>,
+    pub partitioning: Partitioning,
+}
+
+/// How a broker with partitions places the messages of a rehearsal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Partitioning {
+    /// Each producer decides.
+    #[default]
+    Natural,
+    /// They go to different consumers, unless their keys are equal.
+    Apart,
+    /// They all go to one partition.
+    Together,
 }
 
 /// A provider for protocols that need only the server's address. It also serves as its own

@@ -114,6 +114,14 @@ pub enum ProxyEvent<'a> {
     /// The proxy has connected to a dependency from this local address. The harness compares these
     /// addresses with the dependency's log to detect clients that bypass the proxy.
     UpstreamConnected(&'a DependencyName, SocketAddr),
+    /// A connection needs no more time for its login, although it may never make a call.
+    LoggedIn(ConnectionId),
+    /// A broker has removed a consumer from its group, which has ended these deliveries.
+    Evicted {
+        caller: &'a Caller,
+        reason: String,
+        receipts: Vec<String>,
+    },
     /// Both the client's and the dependency's side of a connection have ended, for this reason.
     Disconnected(ConnectionId, &'a str),
     /// The harness could not serve a connection for this reason, such as a failed TLS handshake. The

@@ -23,7 +23,7 @@ pub(super) struct ScopeArguments {
     ///
     /// `default` is kill, lost-reply, rejected, redelivered, race, hang and permanent-error. `all`
     /// adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
-    /// bad-message, kill-child and cancel-consumer.
+    /// bad-message, kill-child, cancel-consumer and rebalance.
     #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',')]
     fault: Vec<String>,
     /// Test only this process (can be repeated)

@@ -111,10 +111,10 @@ impl CallRecorder {
             }
             for (queue, _) in requested {
                 let protocol = self.shared.manifest().protocol_of(&call.dependency);
-                if matches!(
-                    protocol.receive_mode(),
-                    Some(ReceiveMode::Polled | ReceiveMode::Pushed)
-                ) {
+                if protocol
+                    .receive_mode()
+                    .is_some_and(ReceiveMode::reveals_consumers)
+                {
                     state
                         .consumers
                         .record_poll(&incarnation.role, &call.dependency, &queue);

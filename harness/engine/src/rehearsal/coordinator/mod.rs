@@ -361,7 +361,7 @@ impl Coordinator {
     fn record_disconnect(&self, connection: ConnectionId, reason: &str) {
         self.0.shared.state().connections.close(connection);
         self.0.deliveries.record_close(connection);
-        self.0.call_survey.record_disconnect(connection);
+        self.0.call_survey.end_login(connection);
         self.0.shared.history().append(Event::Disconnected {
             connection,
             reason: reason.to_owned(),
@@ -544,6 +544,19 @@ impl Interceptor for Coordinator {
             }
             ProxyEvent::Disconnected(connection, reason) => {
                 self.record_disconnect(connection, reason);
+            }
+            ProxyEvent::LoggedIn(connection) => self.0.call_survey.end_login(connection),
+            ProxyEvent::Evicted {
+                caller,
+                reason,
+                receipts,
+            } => {
+                let caller = caller.clone();
+                self.history().append(Event::Evicted {
+                    caller,
+                    reason,
+                    receipts,
+                });
             }
             ProxyEvent::ConnectionError(reason) => {
                 // A client usually retries, and would fill the history with the same reason.

@@ -127,14 +127,14 @@ impl PendingWorkTracker {
                 {
                     continue;
                 }
-                // With a push protocol, a consumer subscribes once and never needs to poll again.
-                let is_pushed = self
+                // A consumer that has subscribed never needs to poll again.
+                let is_subscription = self
                     .shared
                     .manifest()
                     .protocol_of(dependency)
                     .receive_mode()
-                    == Some(ReceiveMode::Pushed);
-                if is_pushed && latest.is_some() {
+                    .is_some_and(ReceiveMode::is_subscription);
+                if is_subscription && latest.is_some() {
                     continue;
                 }
                 // An undeclared consumer might poll only once, so stop waiting when it is idle.

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use regex::Regex;
+use rehearsal_core::call::PartitionUse;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, FaultId, Incarnation};
 use rehearsal_core::normalized::NormalizedCall;
@@ -112,7 +113,7 @@ impl Survey {
         }
     }
 
-    pub(super) fn record_disconnect(&self, connection: ConnectionId) {
+    pub(super) fn end_login(&self, connection: ConnectionId) {
         if let Some(entries) = self.entries().as_mut() {
             entries.logins.remove(&connection);
         }
@@ -208,6 +209,7 @@ impl Survey {
             entries.answered.push(AnsweredCall {
                 call: surveyed,
                 job: job_name(manifest, (call, reply), &effects, may_load_job),
+                partition: call.request.inner().partition().cloned().map(Box::new),
                 is_from_child: origin == Some(&true),
                 is_awaited,
                 answered: self.shared.time().now(),
@@ -360,6 +362,8 @@ pub struct AnsweredCall {
     pub settled: usize,
     /// The name of the first job that the call received or loaded, if a preset can tell.
     pub job: Option<String>,
+    /// The partition, if the call goes to Kafka.
+    pub partition: Option<Box<PartitionUse>>,
 }
 
 /// A call at which a fault was triggered.

@@ -369,6 +369,7 @@ impl Environment {
             number,
             time: time.clone(),
             dedicated: plan.dedicated_servers().clone(),
+            partitioning: plan.partitioning(),
             settings,
             stubs,
         };

@@ -187,6 +187,7 @@ impl Preparation<'_> {
             dedicated: [].into(),
             stubs: BTreeMap::new(),
             time: Time::Real,
+            partitioning: Plan::default().partitioning(),
         };
         if self.manifest.dependencies[name].provide == Provide::Stub {
             let failed = |source| EnvironmentError::Relay {

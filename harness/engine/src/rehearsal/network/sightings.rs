@@ -134,6 +134,9 @@ fn classify(start: &[u8]) -> Opening {
         [] => return Opening::Nothing,
         // A handshake record, and the major version that all versions of TLS put on the wire.
         [0x16, 0x03, ..] => return Opening::Tls,
+        // A length, the key of `ApiVersions` or `Metadata`, a version and a small request number. At the
+        // place of that number, PostgreSQL's version 3 has the name of a parameter.
+        [0, 0, _, _, 0, 18, 0, ..] | [0, 0, _, _, 0, 3, 0, _, 0, 0, ..] => "kafka",
         // A length, and then the request for encryption or version 3.
         [0, 0, _, _, 0x04, 0xd2, 0x16, ..] | [0, 0, _, _, 0, 3, 0, ..] => "postgres",
         // A command is an array, which starts with `*` and its length.
@@ -162,6 +165,7 @@ fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> 
         Some(5432) => Some("postgres"),
         Some(6379 | 6380) => Some("redis"),
         Some(5671 | 5672) => Some("amqp"),
+        Some(9092 | 9093) => Some("kafka"),
         Some(25 | 465 | 587 | 1025 | 2525) => Some("smtp"),
         Some(80 | 443) => Some("http"),
         _ => None,
@@ -343,6 +347,13 @@ mod tests {
             ("cache:7000", b"*1\r\n$4\r\nPING\r\n", Some("redis")),
             ("broker:1", b"AMQP\x01\x01\x00\x09", Some("amqp")),
             ("broker:5672", b"AMQP\x03\x01\x00\x00", None),
+            (
+                "events:1",
+                b"\0\0\0\x24\0\x12\0\x03\0\0\0\x01",
+                Some("kafka"),
+            ),
+            ("events:1", b"\0\0\0\x24\0\x03\0\0\0\0\0\x01", Some("kafka")),
+            ("db:1", b"\0\0\0\x24\0\x03\0\0user", Some("postgres")),
             ("mail:1", b"ehlo me\r\n", Some("smtp")),
             (
                 "aws:4566",

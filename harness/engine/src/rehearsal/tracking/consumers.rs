@@ -127,10 +127,10 @@ impl Consumers {
                 let poller = (role.clone(), dependency.clone(), queue.clone());
                 let declared = self.manifest.dependencies.get(dependency);
                 let is_tracked = declared.is_some_and(|declared| {
-                    matches!(
-                        declared.protocol.receive_mode(),
-                        Some(ReceiveMode::Polled | ReceiveMode::Pushed)
-                    )
+                    declared
+                        .protocol
+                        .receive_mode()
+                        .is_some_and(ReceiveMode::reveals_consumers)
                 });
                 !is_tracked || self.pollers.contains(&poller)
             };

@@ -2,6 +2,7 @@
 
 pub(crate) mod amqp;
 pub(crate) mod http;
+pub(crate) mod kafka;
 pub(crate) mod redis;
 pub(crate) mod s3;
 pub(crate) mod sql;
@@ -17,6 +18,7 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 
 use self::amqp::{AmqpQueueKeys, EXTERNAL_BROKER, read_amqp};
 use self::http::{RouteKeys, read_http};
+use self::kafka::{KafkaQueueKeys, read_kafka};
 use self::redis::{RedisQueueKeys, read_redis};
 use self::s3::{BucketKeys, read_s3};
 use self::sql::{TableQueueKeys, read_sql_config};
@@ -29,6 +31,7 @@ use crate::keys::keys;
 use crate::presets::Library;
 use crate::protocol::amqp::AMQP;
 use crate::protocol::http::{HTTP, HttpConfig, Route};
+use crate::protocol::kafka::KAFKA;
 use crate::protocol::postgres::POSTGRES;
 use crate::protocol::redis::REDIS;
 use crate::protocol::s3::S3;
@@ -152,7 +155,7 @@ keys! {
     DependencyKeys: "dependency", "Dependencies";
 
     /// The protocol: `postgres`, `mysql` (also for MariaDB), `sqs`, `s3`, `http`, `redis` (also for
-    /// Valkey), `amqp` (RabbitMQ) or `smtp`.
+    /// Valkey), `amqp` (RabbitMQ), `kafka` or `smtp`.
     PROTOCOL("protocol") { shape: Protocol, default: Required, example: "postgres" }
     /// The source of the dependency. `embedded` starts a local server (all protocols except HTTP
     /// and SMTP). `container` starts one in a container. `stub` simulates an HTTP service or a mail
@@ -188,7 +191,7 @@ keys! {
     /// With `provide: container`: the port that the server listens on.
     PORT("port") {
         shape: Integer,
-        default: Described("`5432` (PostgreSQL), `3306` (MySQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP); required for HTTP"),
+        default: Described("`5432` (PostgreSQL), `3306` (MySQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP), `9092` (Kafka); required for HTTP"),
         example: "4566",
     }
     /// The address that your application has for this dependency, or a list of them. Connections to
@@ -257,12 +260,13 @@ keys! {
         example: "at-least-once",
     }
     /// The dependency's queues, by name. SQS queues are created for each rehearsal. See `SQS
-    /// queue`, `Redis queue`, `RabbitMQ queue` or `table queue`.
+    /// queue`, `Redis queue`, `RabbitMQ queue`, `Kafka queue` or `table queue`.
     QUEUES("queues") {
         shape: Map(&AnyOf(&[
             Table(QueueKeys::ALL),
             Table(RedisQueueKeys::ALL),
             Table(AmqpQueueKeys::ALL),
+            Table(KafkaQueueKeys::ALL),
             Table(TableQueueKeys::ALL),
             Null,
         ])),
@@ -392,7 +396,7 @@ fn reject_other_protocol_keys<'n>(
         table.reject(
             cx,
             &[DependencyKeys::QUEUES, DependencyKeys::RECOVERY],
-            "a dependency with `protocol: sqs`, `redis`, `amqp`, `postgres` or `mysql`",
+            "a dependency with `protocol: sqs`, `redis`, `amqp`, `kafka`, `postgres` or `mysql`",
         );
     }
     if protocol != HTTP {
@@ -428,6 +432,7 @@ fn read_config<'n>(
     Some(match protocol {
         _ if protocol == AMQP => Arc::new(read_amqp(cx, table, provide)?),
         _ if protocol == HTTP => Arc::new(read_http(cx, table, provide)?),
+        _ if protocol == KAFKA => Arc::new(read_kafka(cx, table)?),
         _ if protocol == S3 => Arc::new(read_s3(cx, table)?),
         _ if protocol.is_database() => Arc::new(read_sql_config(cx, table)?),
         _ if protocol == REDIS => Arc::new(read_redis(cx, table)?),
