@@ -34,7 +34,7 @@ fn assert_holds(test: &str) {
         && (!case.join("main.go").exists() || needs::go())
         && (!case.join("worker.rb").exists() || needs::ruby())
         && (!case.join("noexec").exists() || needs::mounts())
-        && (!test.starts_with("java_") || needs::java())
+        && (!test.starts_with("java_") && !test.starts_with("kafka") || needs::java())
         && (!case.join("package.json").exists() && !case.join("app.js").exists() || needs::node())
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
         && (!test.ends_with("containers") || needs::docker());
@@ -323,4 +323,17 @@ cases! {
     external_rabbitmq,
     external_sqs,
     secrets_in_reports,
+    kafka_external,
+    kafka_rust_rdkafka,
+    kafka_aiokafka_defaults,
+    kafka_shop,
+    kafka_five_messages,
+    kafka_auto_commit,
+    kafka_dead_letter_topic,
+    kafka_inbox_table,
+    kafkajs_missing_await,
+    kafkajs_silent_backoff,
+    kafka_retry_without_idempotence,
+    kafka_spring_default_error_handler,
+    kafka_transactional_copy,
 }

@@ -1,0 +1,3 @@
+create table attempts (id text not null);
+create table payments (id text primary key);
+create table quarantine (id text primary key);
