@@ -4,6 +4,7 @@
 #include <dlfcn.h>
 #include <netinet/in.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <sys/timeb.h>
 #include <sys/times.h>
 #include <sys/uio.h>
@@ -187,6 +188,13 @@ static void writes_to_tcp(void) {
     SHOW(send(client, "e", 1, MSG_NOSIGNAL));
 }
 
+static void describes_files(void) {
+    struct stat64 status;
+    SHOW(stat64("missing/file", &status));
+    SHOW(stat64("/dev/null", &status));
+    SHOW(status.st_mode);
+}
+
 static void opens_files(void) {
     FILE *(*functions[])(const char *, const char *) = {fopen, fopen64};
     for (size_t index = 0; index < COUNT(functions); index++) {
@@ -216,4 +224,5 @@ void check_others(void) {
     check("usleep", "_Fork", forks_without_handlers);
     check("listen connect write writev send sendto sendmsg", "TCP", writes_to_tcp);
     check("fopen fopen64", "results", opens_files);
+    check("stat64", "results", describes_files);
 }
