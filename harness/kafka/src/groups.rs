@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rehearsal_core::ids::{Caller, ConnectionId};
 
 /// A step of the clock covers at most this part of a session, because a client's heartbeat can be
-/// late by a whole step. Kafka's documentation advises the same ratio for heartbeats.
+/// late by a whole step. Kafka's manual advises the same ratio for heartbeats.
 const CHECKS_PER_SESSION: u32 = 3;
 
 /// The rebalance protocol of a member.

@@ -239,7 +239,7 @@ impl Link {
         cluster.update(|state| {
             state
                 .groups
-                .enter_barrier(self.context.id, group, member, cluster.time.now())
+                .enter_barrier(self.context.id, group, member, cluster.time.now());
         });
         if cluster
             .state()
@@ -259,7 +259,7 @@ impl Link {
         cluster.update(|state| {
             state
                 .groups
-                .leave_barrier(self.context.id, cluster.time.now())
+                .leave_barrier(self.context.id, cluster.time.now());
         });
         if let Some(interrupted) = interrupted {
             return Err(interrupted.into());
@@ -279,14 +279,22 @@ impl Link {
             Answer::Real(begun) => begun,
             Answer::Injected(code) => return Ok(Answer::Injected(code)),
         };
+        // The client sees only the reply to the last copy.
+        for _ in 1..copies {
+            self.forward(&call, request, &apply).await?;
+        }
+        self.forward(&call, request, apply).await
+    }
+
+    async fn forward<R: Proxied>(
+        &mut self,
+        call: &Arc<Call>,
+        request: &R,
+        apply: impl Fn(&mut State, &R::Response) -> KafkaReply,
+    ) -> Result<Answer<R::Response>, WireError> {
         let cluster = self.cluster();
         let turn = cluster.turn.lock().await;
-        let mut effects = Vec::new();
-        for _ in 1..copies {
-            let response = self.exchange(request).await?;
-            effects.extend(cluster.update(|state| apply(state, &response)).effects);
-        }
-        self.send(request, Some(&call)).await?;
+        self.send(request, Some(call)).await?;
         let response = self.receive::<R>().await.inspect_err(|error| {
             let reply = Reply::Broken {
                 reason: error.to_string(),
@@ -295,13 +303,13 @@ impl Link {
                 self.context
                     .proxy
                     .interceptor
-                    .after(Arc::clone(&call), Arc::new(reply), false),
+                    .after(Arc::clone(call), Arc::new(reply), false),
             );
         })?;
-        let mut reply = cluster.update(|state| apply(state, &response));
-        reply.effects.splice(..0, effects);
+        let reply = cluster.update(|state| apply(state, &response));
+
         drop(turn);
-        self.end(&call, reply, response).await
+        self.end(call, reply, response).await
     }
 
     /// Makes a call that needs nothing more from the broker.
