@@ -323,6 +323,7 @@ cases! {
     external_rabbitmq,
     external_sqs,
     secrets_in_reports,
+    kafka_concurrent_commits,
     kafka_external,
     kafka_rust_rdkafka,
     kafka_aiokafka_defaults,

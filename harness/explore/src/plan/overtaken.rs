@@ -24,8 +24,8 @@ impl Acknowledgment {
 
     pub(crate) fn describe(self) -> &'static str {
         match self {
-            Self::Commit => "a commit",
-            Self::NextCommit => "the next record's commit",
+            Self::Commit => "its offset commit",
+            Self::NextCommit => "the next offset commit",
             Self::Reply => "the reply",
         }
     }

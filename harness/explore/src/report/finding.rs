@@ -514,6 +514,7 @@ mod tests {
             let outcome = failed(after(Kill, call), &[(Duplicate, "partner/b")]);
             findings(&plan, &[outcome])[0]
                 .fix
+                .as_ref()
                 .unwrap()
                 .contains("idempotency key")
         };

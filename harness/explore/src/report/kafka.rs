@@ -79,11 +79,21 @@ impl<'a> Suspects<'a> {
         let is_overtaken = test.awaits_acknowledgment && self.example.mark != Mark::Duplicated
             || shape == Some(Shape::AcknowledgedTooEarly)
                 && blamed.is_some_and(|call| call.kind == CallKind::Acknowledge);
+        let is_lost = self.example.mark == Mark::Lost;
+        // A client repeats a failed request, so a server can lose its only write only after its reply.
+        let has_replied = shape.is_none()
+            && is_lost
+            && test.fault.kills()
+            && self
+                .flow
+                .servers
+                .iter()
+                .any(|server| server.as_str() == test.site.owner());
         let mistake = match shape {
             _ if is_overtaken && test.awaits_acknowledgment && test.messages > 1 => {
                 Mistake::CommittedPastRecord
             }
-            _ if is_overtaken && self.next_write.is_some_and(is_produce) => {
+            _ if (is_overtaken || has_replied) && self.next_write.is_some_and(is_produce) => {
                 return Some((Mistake::NoFlush, self.next_write?));
             }
             _ if is_overtaken => Mistake::CommittedBeforeWork,
@@ -109,10 +119,12 @@ impl<'a> Suspects<'a> {
                 Mistake::BlockedPartition
             }
             Some(Shape::ErrorNotRetried) => Mistake::CommittedAfterError,
+            // The consumer has retried, but not for long enough.
+            None if is_lost && test.fault.hits_retries() && self.has_commit() => {
+                Mistake::CommittedAfterError
+            }
             None | Some(Shape::AcknowledgedTooEarly)
-                if test.fault == FaultKind::Kill
-                    && self.example.mark == Mark::Lost
-                    && !self.has_commit() =>
+                if test.fault == FaultKind::Kill && is_lost && !self.has_commit() =>
             {
                 Mistake::NoOffset
             }
@@ -168,7 +180,7 @@ impl<'a> Suspects<'a> {
             ),
             Mistake::CommittedAfterError => (
                 "committed after an error: the consumer gives the record up, and Kafka does not deliver it again".into(),
-                "retry until the work succeeds, or write the record to a dead-letter topic before the commit".to_owned() + client.handle_errors(),
+                "retry temporary errors, and write a record that still fails to a dead-letter topic before the commit".to_owned() + client.handle_errors(),
             ),
             Mistake::NoOffset => (
                 "no committed offset: the next consumer starts at the end of the partition".into(),

@@ -25,14 +25,14 @@ const KNOWN: [ClientLibrary; 8] = [
     ClientLibrary {
         name: "aiokafka",
         marks: &["aiokafka"],
-        commit_later: "set `enable_auto_commit=False`, and call `commit` after the work",
+        commit_later: "set `enable_auto_commit=False`, and call `commit` once the work has ended",
         await_produce: "use `send_and_wait` instead of `send`",
         produce_once: "set `enable_idempotence=True`",
     },
     ClientLibrary {
         name: "kafka-python",
         marks: &["kafka-python"],
-        commit_later: "set `enable_auto_commit=False`, and call `commit` after the work",
+        commit_later: "set `enable_auto_commit=False`, and call `commit` once the work has ended",
         await_produce: "call `get` on the result of `send`",
         produce_once: "set `enable_idempotence=True`",
     },

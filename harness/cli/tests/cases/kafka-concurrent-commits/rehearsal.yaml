@@ -1,0 +1,16 @@
+version: 1
+name: concurrent-commits
+prepare: [{ command: [psql, "${database.url}", -f, schema.sql] }]
+dependencies:
+  database: { protocol: postgres, provide: embedded }
+  broker:
+    protocol: kafka
+    provide: embedded
+    queues: { payments: { group: billing } }
+processes:
+  worker:
+    command: [python3, worker.py]
+    consumes: broker/payments
+    environment: { KAFKA: "${broker.host}:${broker.port}", DATABASE_URL: "${database.url}" }
+messages:
+  submit: { queue: broker/payments, body: { id: "${message.key}", amount: 10 } }
