@@ -67,7 +67,10 @@ pub(crate) fn rerun_arguments(output: &str) -> Vec<&str> {
 
 /// Returns whether the output of `explore` says that all crash points are covered.
 pub(crate) fn has_full_coverage(output: &str) -> bool {
-    output.replace(' ', "").contains("100%")
+    let counts = regex::Regex::new(r"(\d+) of (\d+) crash points").unwrap();
+    counts
+        .captures(output)
+        .is_some_and(|counts| counts[1] == counts[2])
 }
 
 /// A pattern for one item in a scenario's `evidence` or `warnings`. Every field that is set must
