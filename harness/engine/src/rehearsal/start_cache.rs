@@ -91,7 +91,7 @@ impl StartCache {
             .arg(self.file(role))
             .kill_on_drop(true)
             .output();
-        // A failure, such as with a directory in the class path, only leaves the starts as slow as they were.
+        // A failure only leaves the starts as slow as they were.
         let result = tokio::time::timeout(MAX_DUMP_TIME, dump).await;
         if matches!(result, Ok(Ok(output)) if output.status.success()) && self.file(role).exists() {
             self.archives().insert(role.clone(), Archive::Written);
@@ -113,7 +113,9 @@ fn find_jcmd(spec: &ProcessSpec) -> Option<PathBuf> {
     let options = [JAVA_OPTIONS, "JDK_JAVA_OPTIONS"]
         .into_iter()
         .filter_map(variable);
-    if !allows_archive(&spec.program, spec.arguments.iter().chain(options)) {
+    if !allows_archive(&spec.program, spec.arguments.iter().chain(options))
+        || !has_only_jars(&spec.arguments)
+    {
         return None;
     }
     let path = variable("PATH").cloned().or_else(|| env::var_os("PATH"))?;
@@ -122,6 +124,21 @@ fn find_jcmd(spec: &ProcessSpec) -> Option<PathBuf> {
     // An application's archive extends that of the JDK.
     let has_base = java.with_file_name("../lib/server/classes.jsa").exists();
     Some(java.with_file_name("jcmd")).filter(|jcmd| has_base && jcmd.exists())
+}
+
+/// Java 17 exits if it is asked for an archive while its class path has a directory.
+fn has_only_jars(arguments: &[OsString]) -> bool {
+    let is_jars = |entry: PathBuf| {
+        entry.ends_with("*")
+            || entry
+                .extension()
+                .is_some_and(|extension| extension == "jar")
+    };
+    arguments.windows(2).any(|pair| match pair[0].to_str() {
+        Some("-jar") => true,
+        Some("-cp" | "-classpath" | "--class-path") => env::split_paths(&pair[1]).all(is_jars),
+        _ => false,
+    })
 }
 
 fn allows_archive<'a>(program: &Path, options: impl Iterator<Item = &'a OsString>) -> bool {
@@ -142,5 +159,11 @@ mod tests {
         assert!(!allows("java", "-XX:SharedArchiveFile=own.jsa"));
         assert!(!allows("java", "-javaagent:tracing.jar"));
         assert!(!allows("mvn", "spring-boot:run"));
+    }
+
+    #[test]
+    fn directory_in_the_class_path_rules_an_archive_out() {
+        assert!(has_only_jars(&["-cp".into(), "shop.jar:libs/*".into()]));
+        assert!(!has_only_jars(&["-cp".into(), "classes:libs/*".into()]));
     }
 }
