@@ -203,6 +203,11 @@ impl Coordinator {
             .polled_queues(call)
             .is_empty();
         let dependency = self.manifest().dependencies.get(&call.dependency);
+        // Partitions keep the jobs apart already. A delay could keep a second group in the same process
+        // from its record until the race is over (`kafka-shop`).
+        if is_poll && call.request.inner().partition().is_some() {
+            return;
+        }
         if is_poll {
             return gate
                 .wait_to_poll(process, self.manifest().is_concurrent(&process.role))
