@@ -225,7 +225,10 @@ impl<'a> Writer<'a> {
         let start = self.text.len();
         self.put(&[if quoted { "\"" } else { "" }, &name]);
         let keyword = matches!(token, Token::Word(_)) && precedes_table(&name);
-        if self.last == PreviousToken::Table && !keyword {
+        // `DO UPDATE SET` and `FOR UPDATE SKIP LOCKED` name no table.
+        let is_clause =
+            matches!(token, Token::Word(_)) && matches!(&*name, "set" | "skip" | "nowait" | "of");
+        if self.last == PreviousToken::Table && !keyword && !is_clause {
             self.table = Some(start);
         }
         if keyword && self.last != PreviousToken::Dot {

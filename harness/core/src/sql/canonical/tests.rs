@@ -190,3 +190,28 @@ proptest! {
         prop_assert!(finds(&statement, &wanted));
     }
 }
+
+#[test]
+fn clause_after_update_is_not_a_table() {
+    let scope = NameScope {
+        schema: Some("shop"),
+        ..NameScope::default()
+    };
+    for (sql, wanted) in [
+        (
+            "insert into jobs values (1) on conflict do update set a = 1",
+            "shop.jobs values (1) on conflict do update set",
+        ),
+        (
+            "select * from jobs for update skip locked",
+            "shop.jobs for update skip locked",
+        ),
+    ] {
+        assert!(
+            Canonical::new(sql, scope)
+                .find(&canonical(wanted))
+                .is_some(),
+            "{sql}"
+        );
+    }
+}
