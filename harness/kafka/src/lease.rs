@@ -239,8 +239,8 @@ impl Queues for KafkaLease {
         self.cluster.state().groups.ask_to_revoke(process)
     }
 
-    fn has_ordered_messages(&self) -> bool {
-        self.cluster.state().ledger.has_ordered_pair()
+    fn has_ordered_messages(&self, process: &Caller) -> bool {
+        self.cluster.state().ledger.has_ordered_pair(process)
     }
 
     fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {

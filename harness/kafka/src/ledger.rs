@@ -400,16 +400,26 @@ impl Ledger {
             .any(|(_, message)| message.progress != Progress::Finished)
     }
 
-    /// Returns whether two messages of a group would share their partition in production too.
-    pub(crate) fn has_ordered_pair(&self) -> bool {
-        let mut seen = BTreeSet::new();
+    /// Returns whether a message that `consumer` has received would share its partition with another
+    /// in production too.
+    pub(crate) fn has_ordered_pair(&self, consumer: &Caller) -> bool {
         // Finished messages count, because a background commit can come while a job still runs.
-        self.messages.keys().any(|id| {
-            let queue = &self.queues[&id.queue];
-            let is_single = queue.partitions == Some(1);
-            let key = self.record(id).key.as_ref().filter(|_| !is_single);
-            queue.group.is_some() && (is_single || key.is_some()) && !seen.insert((&id.queue, key))
-        })
+        self.messages
+            .iter()
+            .filter(|(_, message)| message.consumers.contains(consumer))
+            .any(|(received, _)| {
+                self.messages
+                    .keys()
+                    .any(|other| self.are_ordered(received, other))
+            })
+    }
+
+    fn are_ordered(&self, one: &MessageId, other: &MessageId) -> bool {
+        let queue = &self.queues[&one.queue];
+        let key = &self.record(one).key;
+        let share_partition =
+            queue.partitions == Some(1) || key.is_some() && *key == self.record(other).key;
+        one != other && one.queue == other.queue && queue.group.is_some() && share_partition
     }
 
     /// Returns the other queues' messages for the same record as `message_id`.
@@ -620,7 +630,22 @@ mod tests {
                 },
                 None,
             );
-            assert_eq!(ledger.has_ordered_pair(), is_ordered);
+            ledger.deliver(&id(offset), Record::default(), &WORKER);
+            assert_eq!(ledger.has_ordered_pair(&WORKER), is_ordered);
         }
+    }
+
+    #[test]
+    fn order_of_other_records_does_not_bind_a_consumer() {
+        let mut ledger = ledger(&[0]);
+        for offset in [1, 2] {
+            let record = Record {
+                key: Some("a".into()),
+                ..Record::default()
+            };
+            ledger.append(&partition(), offset, record, None);
+        }
+        ledger.deliver(&id(0), Record::default(), &WORKER);
+        assert!(!ledger.has_ordered_pair(&WORKER));
     }
 }

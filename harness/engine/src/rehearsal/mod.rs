@@ -64,7 +64,7 @@ use rehearsal_core::ids::{
 use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::{self, Sample};
-use rehearsal_proxy::dependency::Queues;
+
 use rehearsal_proxy::intercept::{Interceptor as _, ProxyEvent};
 
 use self::bypass::BypassAudit;
@@ -444,11 +444,12 @@ impl Rehearsal {
         is_member
     }
 
-    /// Returns whether a broker must give two messages to the same consumer, one after the other.
-    pub fn has_ordered_messages(&self) -> bool {
+    /// Returns whether a broker must give another message to `process` too, after one that it has received.
+    pub fn has_ordered_messages(&self, process: &Incarnation) -> bool {
+        let caller = rehearsal_core::ids::Caller::Process(process.clone());
         self.dependencies
             .all_queues()
-            .any(Queues::has_ordered_messages)
+            .any(|queues| queues.has_ordered_messages(&caller))
     }
 
     /// Makes a broker cancel its consumers, as it does when the node of a queue fails. Returns how

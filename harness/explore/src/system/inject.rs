@@ -693,8 +693,9 @@ impl FaultPhase<'_> {
         };
         let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
         // A process that runs one job at a time has no such race, and neither has one partition.
-        let unopposed = (!has_run && !test.in_one_process && !rehearsal.has_ordered_messages())
-            .then(|| "no other job or request ran while the call was held".to_owned());
+        let unopposed =
+            (!has_run && !test.in_one_process && !rehearsal.has_ordered_messages(&hit.incarnation))
+                .then(|| "no other job or request ran while the call was held".to_owned());
         Ok((
             rejection.map(|rejection| rejection.reason).or(unopposed),
             has_timed_out,

@@ -197,8 +197,8 @@ pub trait Queues: Send + Sync {
         false
     }
 
-    /// Returns whether the broker must give two of its messages to the same consumer, one after the other.
-    fn has_ordered_messages(&self) -> bool {
+    /// Returns whether the broker must give another message to `process` too, after one that it has received.
+    fn has_ordered_messages(&self, _process: &Caller) -> bool {
         false
     }
 
