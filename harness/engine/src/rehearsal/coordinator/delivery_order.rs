@@ -36,8 +36,8 @@ pub enum DeliveryOrder {
     Natural,
     /// A delivery waits until the job or request before it has stopped writing.
     Spaced,
-    /// It also waits until earlier deliveries are acknowledged. That suits only runs without faults,
-    /// because a fault can leave a message in flight for good.
+    /// It also waits until its process has acknowledged earlier deliveries. That suits only runs without
+    /// faults, because a fault can leave a message in flight for good.
     Serial,
     /// A busy process cannot ask for more messages, so that they go to another instance. It would
     /// otherwise prefetch the very message that is meant to overtake its job.

@@ -234,8 +234,10 @@ impl Coordinator {
         if delivered > 0 {
             // The message may have left its queue, so nothing else shows that work is pending.
             let _held = HeldGuard::new(&self.0.shared, call, Side::After);
+            // A Kafka client commits on a timer, long after its job has ended.
+            let owner = Some(process).filter(|_| call.request.inner().partition().is_none());
             let in_flight = || {
-                let deliveries = self.0.shared.state().journal.in_flight(None);
+                let deliveries = self.0.shared.state().journal.in_flight(owner);
                 deliveries.iter().map(|delivery| delivery.call).collect()
             };
             gate.wait_to_deliver(process, call, in_flight).await;
