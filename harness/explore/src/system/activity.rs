@@ -241,12 +241,34 @@ impl Activity<'_> {
             .filter(move |call| !is_routine(call))
     }
 
+    /// Returns the calls for which other actors wait while the call `held` is held.
+    fn open_beside(&self, held: CallId) -> impl Iterator<Item = &SurveyedCall> {
+        let open = &self.calls.open;
+        let holder = open
+            .iter()
+            .find(|call| call.id == held)
+            .map(|call| &call.incarnation);
+        // The harness itself delays the holder's polls. taskiq makes one of them only after a
+        // delivery, so it is not an idle call, and would look like a wait for a lock.
+        let is_delayed_poll = move |call: &SurveyedCall| {
+            let dependency = &call.normalized.dependency;
+            let mut queues = self.manifest.processes[&call.incarnation.role]
+                .consumes
+                .iter();
+            holder == Some(&call.incarnation)
+                && queues.any(|(broker, _)| broker == dependency)
+                && !self.manifest.protocol_of(dependency).is_database()
+        };
+        open.iter().filter(move |call| {
+            call.id != held && !self.routine.is_idle_call(call) && !is_delayed_poll(call)
+        })
+    }
+
     /// Returns whether an actor has done more than receive a message since `since`, or is trying to.
     pub(crate) fn has_other_actor_run(&self, held: CallId, since: Instant) -> bool {
-        let mut open = self.calls.open.iter();
         self.work_after(since)
             .any(|call| call.received == 0 && call.sent == 0 && call.settled == 0)
-            || open.any(|call| call.id != held && !self.routine.is_idle_call(call))
+            || self.open_beside(held).next().is_some()
     }
 
     /// Returns what the other actors do while the call `held` of the process `holder` is held. They
@@ -259,9 +281,7 @@ impl Activity<'_> {
         pause: Duration,
         has_lock_wait: bool,
     ) -> Others {
-        let open = self.calls.open.iter();
-        let open = open.filter(|call| call.id != held && !self.routine.is_idle_call(call));
-        if let Some(latest) = open.max_by_key(|call| call.began) {
+        if let Some(latest) = self.open_beside(held).max_by_key(|call| call.began) {
             // A database says whether a statement waits for a lock. Other servers cannot.
             let dependency = self
                 .manifest
@@ -674,5 +694,17 @@ mod tests {
             });
             assert_eq!(is_acknowledged, expected);
         }
+    }
+
+    #[test]
+    fn delayed_poll_of_the_holder_is_not_a_rival() {
+        let held = call("UPDATE", 100).call;
+        let mut calls = started(&[]);
+        calls.set_open(vec![call("take", 90).call, held.clone()], at(2000));
+        ask(&calls, 2000, |activity| {
+            let others = activity.others((&worker(1, 1), held.id), at(100), BLOCKED, false);
+            assert_eq!(others, Others::Silent);
+            assert!(!activity.has_other_actor_run(held.id, at(100)));
+        });
     }
 }
