@@ -99,6 +99,11 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// Returns the number of records that do not expire.
+    pub(crate) fn len(&self) -> usize {
+        self.items.len()
+    }
+
     /// Flattens `stores`, which were read at `now` from a deployment that started at `started`.
     pub(crate) fn new(stores: Vec<Store>, started: SystemTime, now: SystemTime) -> Self {
         let mut state = Self {

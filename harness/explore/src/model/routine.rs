@@ -352,6 +352,11 @@ impl Routine {
             .is_some_and(|routine| routine.locks.contains(call))
     }
 
+    /// Returns whether any process has an [idle lock](Self::is_idle_lock).
+    pub(crate) fn has_idle_locks(&self) -> bool {
+        self.0.values().any(|routine| !routine.locks.is_empty())
+    }
+
     pub(crate) fn has_periodic_calls(&self, role: &RoleName) -> bool {
         self.0
             .get(role)

@@ -38,6 +38,9 @@ use crate::system::timings::Timings;
 /// How long the client waits before it submits a rejected message again. Without a delay, its
 /// retries would fill the history while the server restarts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The pauses between the reads of a system that takes a lock for each poll. They differ, so that no
+/// period fits both.
+const LOCK_PAUSES: [Duration; 2] = [Duration::from_millis(70), Duration::from_millis(160)];
 /// The value at which database sequences start. A generated ID of this size cannot be mistaken for
 /// a count or an amount in the same row.
 const FIRST_ID: i64 = 700_000;
@@ -239,6 +242,12 @@ impl Deployment {
         time.obstacle().is_none() && !time.skipped().is_zero()
     }
 
+    /// Returns whether time can never be skipped. On a busy machine, the first skip can come late.
+    pub(crate) fn waits_in_real_time(&self) -> bool {
+        let time = self.rehearsal.timekeeper().time();
+        time.clock().is_none() || time.obstacle().is_some()
+    }
+
     /// Returns whether `condition` became true within `timeout` of the deployment's time.
     pub(crate) async fn wait_until(
         &self,
@@ -338,8 +347,25 @@ impl Deployment {
         })
     }
 
-    /// Reads the durable state. Waits if the system has locked a table.
+    /// Reads the durable state, between two runs of the periodic tasks.
     pub(crate) async fn state(&self) -> Result<State, RehearsalError> {
+        let mut state = self.read_state().await?;
+        // A read often follows a poll at once, and so finds the lock around that poll
+        // (`taskiq-redis-131`). Only a lock that was left behind is in every read.
+        if self.routine().has_idle_locks() {
+            for pause in LOCK_PAUSES {
+                self.pass(pause).await;
+                let later = self.read_state().await?;
+                if later.len() < state.len() {
+                    state = later;
+                }
+            }
+        }
+        Ok(state)
+    }
+
+    /// Waits if the system has locked a table.
+    async fn read_state(&self) -> Result<State, RehearsalError> {
         let deadline = self.now() + self.manifest().limits.idle;
         loop {
             match self.rehearsal.state().await {
