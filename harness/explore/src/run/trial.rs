@@ -1,6 +1,7 @@
 //! Runs one test on a fresh deployment: injects the fault, waits for the system to recover, and
 //! compares the state.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
@@ -389,6 +390,7 @@ impl<'a> Trial<'a> {
             slot,
             pace: self.workload.pace,
             has_late_work: self.workload.has_late_work(),
+            rival_lag: Cell::new(None),
         };
         deployment.set_up().await?;
         // This comes after the setup, whose writes must not count as the work of a message.
@@ -642,7 +644,7 @@ impl<'a> Trial<'a> {
         let mut reads_paused = Duration::ZERO..Duration::ZERO;
         let is_final = async |pending: &[Reason], quiet: Duration| {
             // Skipping time uses the CPU, so such a test keeps its slot.
-            if quiet > WAITING && !deployment.is_skipping() {
+            if quiet > WAITING && deployment.waits_in_real_time() {
                 slot.release();
             }
             let has_work = pending.iter().any(|reason| self.is_work(reason));

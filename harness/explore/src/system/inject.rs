@@ -17,7 +17,9 @@ use serde_json::Value;
 
 use crate::compare::State;
 use crate::judge::classify::Rejection;
-use crate::judge::finish::{CRASH_LOOP, MAX_CLIENT_TIMEOUT, MIN_PAUSE, Pace, TICK};
+use crate::judge::finish::{
+    CRASH_LOOP, MAX_CLIENT_TIMEOUT, MIN_PAUSE, Pace, TICK, is_only_delayed,
+};
 use crate::judge::horizon::horizon;
 use crate::model::fault_kind::FaultKind;
 use crate::model::point::{BadField, CrashPoint, Phase, Site, TestCase};
@@ -44,6 +46,8 @@ pub(crate) struct FaultPhase<'a> {
     pub(crate) slot: &'a Slot,
     pub(crate) pace: Pace,
     pub(crate) has_late_work: bool,
+    /// Set if the second message of a race was submitted before the hold: how long after the first.
+    pub(crate) rival_lag: Cell<Option<Duration>>,
 }
 
 /// What happened while the faults were injected.
@@ -279,7 +283,7 @@ impl FaultPhase<'_> {
             (self.submit(1, messages).await?, shortfall)
         };
         let is_held = !rehearsal.hits(injected.faults[0]).is_empty();
-        if holds_first && !is_held {
+        if holds_first && !is_held && self.rival_lag.get().is_none() {
             // The state is still compared with that of all messages.
             self.submit(2, messages).await?;
         }
@@ -321,7 +325,10 @@ impl FaultPhase<'_> {
                 part.fault == FaultKind::Race && test.then.as_deref() == Some(*part)
             })
             .map(|(_, fault)| fault);
-        let mut shortfall = None;
+        let mut shortfall = self
+            .submit_delayed_rival(test, injected.faults[0])
+            .await?
+            .map(|rejection| rejection.reason);
         for (part, fault) in parts {
             let hit = self.wait_for_hit(fault).await?;
             if let Some(hold) = error_hold {
@@ -342,14 +349,49 @@ impl FaultPhase<'_> {
                 injected.endless_wait = self.wait_for_timeout(fault, &hit).await;
             }
             if part.fault == FaultKind::Race {
-                (shortfall, injected.has_timed_out) =
+                let (unopposed, has_timed_out) =
                     self.race(part, (fault, second_hold), &hit).await?;
+                shortfall = shortfall.or(unopposed);
+                injected.has_timed_out = has_timed_out;
             }
             let notes = &mut injected.notes;
             shortfall = shortfall.or(self.complete_fault(part, fault, &hit, notes).await?);
             self.deployment.disturb();
         }
         Ok(shortfall)
+    }
+
+    /// Submits the second message of a race as soon as the first waits for its delay. If it came only
+    /// during the hold, its job would be due long after that (`java-delayed-task`).
+    async fn submit_delayed_rival(
+        &self,
+        test: &TestCase,
+        hold: FaultId,
+    ) -> Result<Option<Rejection>, RehearsalError> {
+        // Another action is meant to come in the middle of the job, as a cancellation does.
+        let has_equal_rival =
+            test.fault == FaultKind::Race && test.against.is_none() && !test.races_its_repeat();
+        if !self.has_late_work || !has_equal_rival {
+            return Ok(None);
+        }
+        let deployment = self.deployment;
+        let is_held = || !deployment.rehearsal().hits(hold).is_empty();
+        let is_silent = || {
+            let quiet = deployment.activity(|activity| activity.now - activity.latest());
+            !deployment.is_submitting() && quiet > self.pace.job_pause()
+        };
+        deployment
+            .wait_until(deployment.manifest().limits.idle, || {
+                is_held() || is_silent()
+            })
+            .await;
+        let first_enqueued = deployment.activity(|activity| activity.latest());
+        if !deployment.pending().await?.iter().any(is_only_delayed) || is_held() {
+            return Ok(None);
+        }
+        let rejection = deployment.submit(2).await?;
+        self.rival_lag.set(Some(deployment.now() - first_enqueued));
+        Ok(rejection)
     }
 
     async fn submit(&self, first: u32, last: u32) -> Result<Option<Rejection>, RehearsalError> {
@@ -395,7 +437,7 @@ impl FaultPhase<'_> {
             if self.deployment.is_submitting() {
                 return Ok(false);
             }
-            if quiet > self.pace.job_pause() && !self.deployment.is_skipping() {
+            if quiet > self.pace.job_pause() && self.deployment.waits_in_real_time() {
                 self.slot.release();
             }
             Ok((pending.is_empty() || self.has_late_work) && quiet > observe)
@@ -631,7 +673,7 @@ impl FaultPhase<'_> {
         rehearsal.set_held(Some(hit.incarnation.clone()));
         if self.has_late_work {
             // The timer of a second instance fires a moment later, because it has started later.
-            sleep(limits.observe).await;
+            sleep(limits.observe.max(self.rival_lag.get().unwrap_or_default())).await;
         }
         let second_hit = || rehearsal.hits(second_hold?).into_iter().next();
         let is_stopped = |others| others == Others::Blocked || second_hit().is_some();
@@ -647,6 +689,8 @@ impl FaultPhase<'_> {
         let second = async {
             let rejection = if test.races_its_repeat() {
                 deployment.repeat().await
+            } else if self.rival_lag.get().is_some() {
+                Ok(None)
             } else {
                 deployment.submit(2).await
             };
