@@ -12,6 +12,7 @@ use rehearsal_core::state::StoreKind;
 use rehearsal_core::url::match_path;
 use rehearsal_engine::rehearsal::{AnsweredCall, Hit};
 use rehearsal_manifest::presets::{KnownWindow, Library};
+use rehearsal_manifest::protocol::{QueueOperation, queue_operation};
 use rehearsal_manifest::{Dependency, Manifest};
 use serde::{Deserialize, Serialize};
 
@@ -141,7 +142,7 @@ impl CallKind {
             (true, true) => Self::Take,
             (true, false) => Self::Receive,
             (false, true) => Self::Acknowledge,
-            _ if answered.sent > 0 => Self::Enqueue,
+            _ if answered.sent > 0 || is_unconfirmed_send(answered) => Self::Enqueue,
             _ => match dependency.filter(|dependency| dependency.protocol.is_service()) {
                 Some(service) if answered.wrote => Self::of_request(service, &call.signature),
                 None if answered.call.takes_permanent_lock => Self::Lock,
@@ -310,6 +311,50 @@ pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
     }
 }
 
+/// No reply shows the effect of an AMQP publish without confirms, which is the default of most clients.
+fn is_unconfirmed_send(answered: &AnsweredCall) -> bool {
+    let Signature::Action {
+        action,
+        queue: Some(_),
+    } = &answered.call.normalized.signature
+    else {
+        return false;
+    };
+    !answered.is_awaited && queue_operation(action) == Some(QueueOperation::Send)
+}
+
+/// Moves a delivery behind the transaction in which its own process has enqueued it. A control run
+/// withholds it for that long, so the rest of the transaction belongs to the sender and not to the job.
+/// Each call comes with whether it leaves a transaction open.
+fn defer_own_deliveries(calls: impl Iterator<Item = (FlowCall, bool)>) -> Vec<FlowCall> {
+    let mut ordered: Vec<FlowCall> = Vec::new();
+    let mut transaction: Option<FlowCall> = None;
+    let mut deferred = Vec::new();
+    for (call, is_in_transaction) in calls {
+        let open = transaction
+            .as_ref()
+            .filter(|open| open.process == call.process);
+        let is_part = open.is_some_and(|open| open.call.dependency == call.call.dependency);
+        let has_enqueued = ordered
+            .iter()
+            .any(|earlier| earlier.kind == CallKind::Enqueue && earlier.process == call.process);
+        if open.is_some() && !is_part && has_enqueued && call.kind.is_delivery() {
+            deferred.push(call);
+        } else if is_part && !is_in_transaction {
+            transaction = None;
+            ordered.push(call);
+            ordered.append(&mut deferred);
+        } else {
+            if is_in_transaction && deferred.is_empty() {
+                transaction = Some(call.clone());
+            }
+            ordered.push(call);
+        }
+    }
+    ordered.append(&mut deferred);
+    ordered
+}
+
 /// Returns when a call took effect. A broker can deliver a message before it answers the sender.
 fn time_of(answered: &AnsweredCall) -> Instant {
     if answered.sent > 0 && answered.received == 0 {
@@ -345,7 +390,7 @@ impl Flow {
                 call: step.point.call.clone(),
                 ..FlowCall::of(answered, manifest)
             };
-            Some((time_of(answered), call))
+            Some((time_of(answered), (call, answered.is_in_transaction)))
         });
         let mut calls: Vec<_> = calls.collect();
         calls.sort_by_key(|(at, _)| *at);
@@ -363,7 +408,9 @@ impl Flow {
         });
         Self {
             kind,
-            calls: name_jobs(calls.into_iter().map(|(_, call)| call).collect()),
+            calls: name_jobs(defer_own_deliveries(
+                calls.into_iter().map(|(_, call)| call),
+            )),
             servers: servers.map(|(name, _)| name.clone()).collect(),
             databases: databases.map(|(name, _)| name.clone()).collect(),
             libraries: libraries.collect(),
@@ -702,6 +749,22 @@ mod tests {
             ]
             .into_iter()
             .any(is_upkeep)
+        );
+    }
+
+    #[test]
+    fn delivery_does_not_split_the_transaction_that_enqueues_it() {
+        let order = |names, open: [bool; 5]| {
+            defer_own_deliveries(crate::for_tests::flow(names).calls.into_iter().zip(open))
+        };
+        let early = "insert a, send, receive, insert b, ack";
+        assert_eq!(
+            order(early, [true, false, false, false, false]),
+            order("insert a, send, insert b, receive, ack", [false; 5])
+        );
+        assert_eq!(
+            order(early, [false; 5]),
+            crate::for_tests::flow(early).calls
         );
     }
 }
