@@ -122,25 +122,37 @@ fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> 
 fn failed_library_call(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     let test = &window.example().test;
     let target = flow.target(test)?;
-    let calls: Vec<&FlowCall> = flow.calls_of(target.process.as_str()).collect();
-    let (before, rest) = calls.split_at(calls.iter().position(|call| std::ptr::eq(*call, target))?);
-    let delivery = before.iter().rposition(|call| call.kind.is_delivery())?;
-    let is_library =
-        |call: &&FlowCall| call.kind != CallKind::Enqueue && flow.is_library_call(call);
-    let mut after = rest.iter().take_while(|call| !call.kind.is_delivery());
-    let is_around_job = before[delivery + 1..].iter().all(is_library) || after.all(is_library);
     let mut libraries = flow.libraries.iter();
     let library = libraries.find(|library| library.dependency == target.call.dependency)?;
     let is_to_blame = test.fault.fails_call()
         && test.then.is_none()
         && matches!(window.key.kind, Mark::Lost | Mark::Stuck)
-        && is_library(&target)
-        && is_around_job;
+        && is_around_job(flow, target);
     is_to_blame.then(|| Owner::Library {
         name: library.name.clone(),
         behavior: "gives up on a job if one of its own calls fails".to_owned(),
         fix: "enqueue unfinished work again from a periodic task".to_owned(),
     })
+}
+
+/// Returns whether `target` fetches a job, or is a library's call before or after all of the job's own.
+fn is_around_job(flow: &Flow, target: &FlowCall) -> bool {
+    if target.kind.is_delivery() {
+        return true;
+    }
+    let calls: Vec<&FlowCall> = flow.calls_of(target.process.as_str()).collect();
+    let position = calls
+        .iter()
+        .take_while(|call| !std::ptr::eq(**call, target))
+        .count();
+    let (before, rest) = calls.split_at(position);
+    let Some(delivery) = before.iter().rposition(|call| call.kind.is_delivery()) else {
+        return false;
+    };
+    let is_library =
+        |call: &&FlowCall| call.kind != CallKind::Enqueue && flow.is_library_call(call);
+    let mut after = rest.iter().take_while(|call| !call.kind.is_delivery());
+    is_library(&target) && (before[delivery + 1..].iter().all(is_library) || after.all(is_library))
 }
 
 fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
@@ -862,5 +874,12 @@ mod tests {
             diagnose(&flow("receive, ack, update a, insert z"), outcome),
             "acknowledged-too-early ack (application)"
         );
+    }
+
+    #[test]
+    fn fetch_is_around_a_job_and_its_write_is_not() {
+        let flow = flow("receive, insert a, ack");
+        assert!(is_around_job(&flow, &flow.calls[0]));
+        assert!(!is_around_job(&flow, &flow.calls[1]));
     }
 }
