@@ -10,7 +10,7 @@ use rehearsal_core::secret::mask_literals;
 use rehearsal_engine::rehearsal::Frame;
 use rehearsal_manifest::Manifest;
 
-use super::packages::infer;
+use super::packages::{infer, is_library};
 use crate::model::flow::Source;
 
 /// Directories whose children are installed packages.
@@ -59,6 +59,8 @@ impl Files {
         let source = manifest.source.clone().unwrap_or_else(default);
         let mut packages = source.clone();
         if manifest.source.is_none() {
+            // A trial project is often named after the library that it tries.
+            packages.retain(|name| !is_library(name));
             packages.extend(infer(manifest, &root));
         }
         let mut processes = manifest.processes.values();

@@ -95,7 +95,7 @@ fn top_level(word: &str) -> String {
 }
 
 /// Returns whether `name` is a framework, a worker library, or an adapter such as `django_rq`.
-fn is_library(name: &str) -> bool {
+pub(super) fn is_library(name: &str) -> bool {
     let delimited = |text: &str| format!("_{}_", text.to_lowercase().replace('-', "_"));
     FRAMEWORKS.split(' ').any(|framework| framework == name)
         || built_in()
