@@ -20,12 +20,12 @@ use super::view::{OrphanAction, QueueView, number};
 
 /// The Redis key that reserves a database on an external server for one rehearsal.
 const CLAIM_KEY: &[u8] = b"rehearsal:claimed-by";
-/// Takes an element and commands, and runs each with the element in the place of `{job}`.
+/// Takes the values of `{job}` and `{key}`, and then the commands to run with them.
 const REVOKE_SCRIPT: &str = "
-for index = 2, #ARGV do
+for index = 3, #ARGV do
   local words = {}
   for word in ARGV[index]:gmatch('%S+') do
-    words[#words + 1] = word:gsub('{job}', function() return ARGV[1] end)
+    words[#words + 1] = word:gsub('{(%a+)}', { job = ARGV[1], key = ARGV[2] })
   end
   redis.call(unpack(words))
 end";
@@ -317,6 +317,9 @@ impl RedisService {
     /// stored it in another key, the element is lost. Otherwise the element is either made
     /// available to other consumers, or left where it is for the system to recover.
     pub(crate) async fn expire(&self, receipt: &str) -> Result<Expiry, ClientError> {
+        if let Some(arguments) = self.view.requeue(receipt, true) {
+            return self.run_expire_commands(&arguments).await;
+        }
         match self.view.handle_orphan(receipt) {
             OrphanAction::Leave => Ok(Expiry::Unchanged),
             OrphanAction::Lost(call) => Ok(Expiry::Lost(call)),
@@ -327,14 +330,17 @@ impl RedisService {
         }
     }
 
-    /// Takes a delivery from a live consumer, with its queue's `expire` commands if it has any. They are not
-    /// used for a dead consumer, so that the library's own recovery is tested.
+    /// Takes a delivery from a live consumer, with its queue's `expire` commands if it has any.
     pub(crate) async fn revoke(&self, receipt: &str) -> Result<Expiry, ClientError> {
-        let Some((commands, element)) = self.view.requeue(receipt) else {
-            return self.expire(receipt).await;
-        };
-        let mut args = vec![b"EVAL", REVOKE_SCRIPT.as_bytes(), b"0", &element];
-        args.extend(commands.iter().map(String::as_bytes));
+        match self.view.requeue(receipt, false) {
+            Some(arguments) => self.run_expire_commands(&arguments).await,
+            None => self.expire(receipt).await,
+        }
+    }
+
+    async fn run_expire_commands(&self, arguments: &[Bytes]) -> Result<Expiry, ClientError> {
+        let mut args = vec![b"EVAL", REVOKE_SCRIPT.as_bytes(), b"0"];
+        args.extend(arguments.iter().map(|argument| &argument[..]));
         self.query(&args).await.map(|_| Expiry::Visible)
     }
 

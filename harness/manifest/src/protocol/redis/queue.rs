@@ -10,6 +10,8 @@ pub struct RedisQueue {
     pub processing: Vec<KeyPattern>,
     /// The commands that return an element from a live worker to the queue. `{job}` stands for it.
     pub expire: Vec<String>,
+    /// Whether they also stand in for the recovery from a dead worker.
+    pub expires_on_exit: bool,
     /// The start of the members of a sorted set that are the next runs of recurring jobs.
     pub recurring: Option<String>,
     /// The name of this queue's dead-letter queue, as written in the manifest.

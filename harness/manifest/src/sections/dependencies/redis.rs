@@ -54,12 +54,15 @@ keys! {
     RECURRING("recurring") { shape: Text, default: Described("none"), example: "repeat" }
     /// With `processing`: the commands that take an element from a worker that is still running, and return
     /// it to the queue, as the library does after a lease has expired. They run as one script. Spaces
-    /// separate their words, and `{job}` stands for the element.
+    /// separate their words, `{job}` stands for the element, and `{key}` for the key that holds it.
     EXPIRE("expire") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("none; a second delivery is not tested"),
         example: "LMOVE jobs:processing jobs LEFT RIGHT",
     }
+    /// With `expire`: also runs those commands as soon as a worker has exited. Use it for a library whose
+    /// own recovery depends on chance. That recovery is then not tested.
+    EXPIRE_ON_EXIT("expire_on_exit") { shape: Flag, default: Literal("false"), example: "true" }
     /// The name of this queue's dead-letter queue, as written in the manifest.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
     /// Set this to `false` if no process receives from the queue. Without it, messages in that
@@ -110,13 +113,23 @@ fn read_queue<'n>(
         None => None,
         Some(target) => Some(check_dead_letter(cx, name, target, names)?),
     };
+    let expire: Vec<String> =
+        table.or_default(cx, RedisQueueKeys::EXPIRE, super::sql::read_words)?;
+    if expire.is_empty() {
+        table.reject(
+            cx,
+            &[RedisQueueKeys::EXPIRE_ON_EXIT],
+            "a queue with `expire`",
+        );
+    }
     Some(RedisQueue {
         kind,
         processing,
         recurring: table
             .text(cx, RedisQueueKeys::RECURRING)?
             .map(|(start, _)| start.to_owned()),
-        expire: table.or_default(cx, RedisQueueKeys::EXPIRE, super::sql::read_words)?,
+        expire,
+        expires_on_exit: table.flag(cx, RedisQueueKeys::EXPIRE_ON_EXIT)?,
         dead_letter,
         unconsumed: !table.flag(cx, RedisQueueKeys::CONSUMED)?,
     })

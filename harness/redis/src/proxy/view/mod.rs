@@ -216,8 +216,9 @@ impl QueueView {
         self.state().handle_orphan(receipt)
     }
 
-    /// Marks a delivered element as waiting, if its queue has `expire` commands. Returns those and the element.
-    pub(crate) fn requeue(&self, receipt: &str) -> Option<(&[String], Bytes)> {
+    /// Marks a delivered element as waiting, if its queue has `expire` commands. Returns the element,
+    /// its processing key and those commands.
+    pub(crate) fn requeue(&self, receipt: &str, has_owner_exited: bool) -> Option<Vec<Bytes>> {
         let mut state = self.state();
         let number = state.delivered_as(receipt)?;
         state.elements.update(number, |element| {
@@ -225,12 +226,18 @@ impl QueueView {
                 .queues
                 .values()
                 .find(|queue| queue.name() == element.queue)?;
-            if queue.expire.is_empty() || !matches!(element.location, Location::Processing(_)) {
+            let Location::Processing(places) = &element.location else {
+                return None;
+            };
+            if queue.expire.is_empty() || has_owner_exited && !queue.expires_on_exit {
                 return None;
             }
+            let (key, _) = places.first()?;
+            let mut arguments = vec![element.text.clone(), key.clone()];
+            arguments.extend(queue.expire.iter().cloned().map(Bytes::from));
             element.location = Location::Waiting;
             element.owner = None;
-            Some((&queue.expire[..], element.text.clone()))
+            Some(arguments)
         })
     }
 

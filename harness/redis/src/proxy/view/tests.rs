@@ -20,6 +20,7 @@ pub(super) fn worker(start: u32) -> Caller {
 pub(super) fn queue(kind: KeyKind, processing: &[&str]) -> RedisQueue {
     RedisQueue {
         expire: Vec::new(),
+        expires_on_exit: false,
         recurring: None,
         kind,
         processing: processing
@@ -389,7 +390,23 @@ fn a_requeued_element_is_delivered_again() {
         )
     };
     take(&mut fixture);
-    assert_eq!(fixture.view.requeue("jobs-1~1").unwrap().1, "7");
-    assert_eq!(fixture.view.requeue("jobs-1~1"), None);
+    assert_eq!(fixture.view.requeue("jobs-1~1", true), None);
+    assert_eq!(fixture.view.requeue("jobs-1~1", false).unwrap()[0], "7");
+    assert_eq!(fixture.view.requeue("jobs-1~1", false), None);
     assert_eq!(take(&mut fixture), ["jobs delivered jobs-1~2"]);
+}
+
+#[test]
+fn expiry_on_exit_names_the_key_of_the_dead_worker() {
+    let queue = RedisQueue {
+        expire: vec!["LREM {key} 0 {job}".to_owned()],
+        expires_on_exit: true,
+        ..list("jobs", &["busy:*"])
+    };
+    let mut fixture = Fixture::new(&[("jobs", queue)]);
+    fixture.run(&worker(1), "RPOPLPUSH jobs busy:a", text("7"));
+    assert_eq!(
+        fixture.view.requeue("jobs-1~1", true).unwrap(),
+        ["7", "busy:a", "LREM {key} 0 {job}"]
+    );
 }
