@@ -17,12 +17,8 @@ postgres:
       calls: procrastinate_
       dead_letter: failed
     failed: { table: procrastinate_jobs, where: *own, waiting: status = 'failed' }
-  bookkeeping:
-    - procrastinate_events
-    - procrastinate_workers
-    - procrastinate_jobs.attempts
-    - procrastinate_jobs.scheduled_at
-    - procrastinate_jobs.worker_id
+  # Finished jobs stay in the table, and a periodic task adds one at any moment.
+  bookkeeping: ["procrastinate_*"]
   signs: [procrastinate_]
   windows:
     - shape: claim-not-released

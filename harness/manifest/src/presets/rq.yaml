@@ -8,7 +8,8 @@ redis:
   job_name: '(?m)^description\n([\w.]+)\('
   queues:
     "{queue}": { list: "rq:queue:{queue}", processing: ["rq:queue:{queue}:intermediate", "rq:wip:{queue}"] }
-  bookkeeping: ["rq:worker:*", "rq:workers*", "rq:queues", "rq:clean_registries:*", "rq:execution*", "rq:scheduler*"]
+  # A finished job leaves its registry after 500 s, so a slow recovery may find that empty.
+  bookkeeping: ["rq:finished:*", "rq:worker:*", "rq:workers*", "rq:queues", "rq:clean_registries:*", "rq:execution*", "rq:scheduler*"]
   signs: [" rq:"]
   windows:
     - shape: claim-not-released
