@@ -34,6 +34,7 @@ macro_rules! files {
 static BUILT_IN: LazyLock<Vec<Preset>> = LazyLock::new(|| {
     let files = files![
         "aio-pika",
+        "apalis",
         "arq",
         "asynq",
         "bull",
