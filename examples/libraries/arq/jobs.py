@@ -1,0 +1,27 @@
+import asyncio
+
+from arq import Retry, create_pool
+
+import shop
+
+
+async def ship(_context, reference):
+    try:
+        await asyncio.to_thread(shop.ship, reference)
+    except Exception as error:
+        raise Retry(defer=5) from error
+
+
+class WorkerSettings:
+    functions = [ship]
+
+
+async def enqueue(reference):
+    async with await create_pool() as pool:
+        # arq takes a failed transaction for a duplicate, and then returns None.
+        if await pool.enqueue_job("ship", reference) is None:
+            raise OSError("cannot enqueue the job")
+
+
+def serve():
+    shop.serve(lambda reference: asyncio.run(enqueue(reference)))

@@ -1,0 +1,17 @@
+version: 1
+name: celery
+prepare:
+  - { command: python3 shop.py, inputs: [] }
+dependencies:
+  database: { protocol: postgres, provide: embedded, address: "localhost:5432" }
+  redis: { protocol: redis, provide: embedded, address: "localhost:6379", uses: celery }
+  payments: { protocol: http, provide: stub, address: payments.example.com, routes: [{ on: POST /charges, idempotency: { header: idempotency-key } }] }
+processes:
+  api:
+    command: python3 -c "import jobs; jobs.serve()"
+    listens: 8000
+  worker:
+    command: celery --app jobs worker --concurrency 2
+    consumes: redis
+messages:
+  submit: { process: api, request: POST /orders, body: { reference: "${message.key}" } }

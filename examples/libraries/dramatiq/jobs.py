@@ -1,0 +1,15 @@
+import dramatiq
+from dramatiq.brokers.redis import RedisBroker
+
+import shop
+
+dramatiq.set_broker(RedisBroker())
+
+
+@dramatiq.actor(max_retries=3)
+def ship(reference):
+    shop.ship(reference)
+
+
+def serve():
+    shop.serve(ship.send)

@@ -1,0 +1,14 @@
+from huey import RedisHuey
+
+import shop
+
+huey = RedisHuey()
+
+
+@huey.task(retries=3)
+def ship(reference):
+    shop.ship(reference)
+
+
+def serve():
+    shop.serve(ship)

@@ -1,0 +1,23 @@
+import procrastinate
+
+import shop
+
+app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=shop.DATABASE))
+
+
+@app.task(retry=3)
+def ship(reference):
+    shop.ship(reference)
+
+
+# The library does not do this by itself.
+@app.periodic(cron="*/10 * * * *")
+@app.task
+async def retry_stalled(timestamp):
+    for job in await app.job_manager.get_stalled_jobs():
+        await app.job_manager.retry_job(job)
+
+
+def serve():
+    with app.open():
+        shop.serve(lambda reference: ship.defer(reference=reference))

@@ -1,0 +1,12 @@
+from pyqs import task
+
+import shop
+
+
+@task(queue="jobs")
+def ship(reference):
+    shop.ship(reference)
+
+
+def serve():
+    shop.serve(ship.delay)

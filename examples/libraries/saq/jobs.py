@@ -1,0 +1,26 @@
+import asyncio
+
+from saq import Queue
+
+import shop
+
+REDIS = "redis://localhost:6379"
+
+
+async def ship(_context, reference):
+    await asyncio.to_thread(shop.ship, reference)
+
+
+settings = {"queue": Queue.from_url(REDIS), "functions": [ship]}
+
+
+async def enqueue(reference):
+    queue = Queue.from_url(REDIS)
+    try:
+        await queue.enqueue("ship", reference=reference, retries=4)
+    finally:
+        await queue.disconnect()
+
+
+def serve():
+    shop.serve(lambda reference: asyncio.run(enqueue(reference)))

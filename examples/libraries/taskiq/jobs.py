@@ -1,0 +1,21 @@
+import asyncio, threading
+
+from taskiq import SimpleRetryMiddleware
+from taskiq_redis import RedisStreamBroker
+
+import shop
+
+broker = RedisStreamBroker("redis://localhost:6379").with_middlewares(SimpleRetryMiddleware())
+
+
+@broker.task(retry_on_error=True)
+def ship(reference):
+    shop.ship(reference)
+
+
+def serve():
+    # The broker's connections belong to one event loop.
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(broker.startup())
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    shop.serve(lambda reference: asyncio.run_coroutine_threadsafe(ship.kiq(reference), loop).result())
