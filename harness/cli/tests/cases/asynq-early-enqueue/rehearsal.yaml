@@ -1,0 +1,18 @@
+version: 1
+name: asynq
+prepare: [{ command: [./shop, migrate], environment: { DATABASE_URL: "${database.url}" } }]
+dependencies:
+  database: { protocol: postgres, provide: embedded }
+  redis: { protocol: redis, provide: embedded, uses: asynq }
+  payments: { protocol: http, provide: stub, routes: [{ on: POST /charges, idempotency: { header: idempotency-key } }] }
+processes:
+  api:
+    command: [./shop, api]
+    environment: { DATABASE_URL: "${database.url}", PAYMENTS_URL: "${payments.url}", REDIS_URL: "${redis.url}", BUG: early-enqueue, PORT: "${port}" }
+    listens: true
+  worker:
+    command: [./shop, worker]
+    environment: { DATABASE_URL: "${database.url}", PAYMENTS_URL: "${payments.url}", REDIS_URL: "${redis.url}", BUG: early-enqueue }
+    consumes: redis
+messages:
+  submit: { process: api, request: POST /orders, body: { reference: "${message.key}" } }
