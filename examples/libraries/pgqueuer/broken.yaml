@@ -11,7 +11,7 @@ processes:
     command: python3 -c "import jobs; jobs.serve()"
     listens: 8000
   worker:
-    command: pgq run jobs:worker --log-level INFO
+    command: python3 jobs.py
     environment: { BROKEN: "1" }
     consumes: database
 messages:

@@ -17,8 +17,7 @@ async def connect():
         yield AsyncpgDriver(connection)
 
 
-@asynccontextmanager
-async def worker():
+async def work():
     async with asyncpg.create_pool(shop.DATABASE, min_size=2) as pool:
         queue = PgQueuer.from_asyncpg_pool(pool)
 
@@ -29,7 +28,7 @@ async def worker():
             except Exception as error:
                 raise RetryRequested(timedelta(seconds=5)) from error
 
-        yield queue
+        await queue.run()
 
 
 async def enqueue(reference):
@@ -39,3 +38,7 @@ async def enqueue(reference):
 
 def serve():
     shop.serve(lambda reference: asyncio.run(enqueue(reference)))
+
+
+if __name__ == "__main__":
+    asyncio.run(work())

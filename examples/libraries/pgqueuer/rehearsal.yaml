@@ -11,7 +11,7 @@ processes:
     command: python3 -c "import jobs; jobs.serve()"
     listens: 8000
   worker:
-    command: pgq run jobs:worker --log-level INFO
+    command: python3 jobs.py
     consumes: database
 messages:
   submit: { process: api, request: POST /orders, body: { reference: "${message.key}" } }
