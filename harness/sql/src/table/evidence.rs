@@ -76,7 +76,7 @@ impl Insertion {
     pub(super) fn of(statement: &Statement, queue: &TableQueue) -> Self {
         if !crate::table::is_mentioned_in(queue, statement) {
             Self::None
-        } else if is_plain_insert(statement) {
+        } else if is_plain_insert(&statement.sql) {
             Self::Plain
         } else if !queue.calls.is_empty() && statement.calls_function()
             || statement.sql.to_lowercase().contains("insert")
@@ -105,7 +105,7 @@ impl QueueEvidence {
             self.is_mentioned = true;
             self.insertion = self.insertion.max(Insertion::of(statement, &self.queue));
             locks |= statement.sql.to_lowercase().contains(" for update");
-            self.has_non_insert = self.has_non_insert || !is_plain_insert(statement);
+            self.has_non_insert = self.has_non_insert || !is_plain_insert(&statement.sql);
             self.values.extend(statement.values());
         }
         let id_column = self.queue.id_column();
@@ -212,10 +212,22 @@ fn is_plain_read(statement: &Statement) -> bool {
     matches!(word.as_str(), "select" | "begin" | "commit") && !statement.calls_function()
 }
 
-/// Returns whether a statement is an `INSERT` that has no `FOR UPDATE` clause.
-fn is_plain_insert(statement: &Statement) -> bool {
-    let text = statement.sql.trim_start().to_lowercase();
-    text.starts_with("insert ") && !text.contains(" for update")
+/// Returns whether a statement inserts rows, and cannot claim one.
+fn is_plain_insert(sql: &str) -> bool {
+    let text = sql.to_lowercase();
+    let words: Vec<&str> = text
+        .split(|character: char| !character.is_alphanumeric() && character != '_')
+        .filter(|word| !word.is_empty())
+        .collect();
+    // `ON CONFLICT DO UPDATE` is part of the insert.
+    let may_claim = words
+        .windows(2)
+        .any(|pair| matches!(pair[1], "update" | "delete") && pair[0] != "do");
+    match words.first() {
+        Some(&"insert") => !text.contains(" for update"),
+        Some(&"with") => words.contains(&"insert") && !may_claim,
+        _ => false,
+    }
 }
 
 /// Returns whether a statement may write or lock rows, based on its text. Any function call counts
@@ -226,4 +238,35 @@ pub(super) fn may_write(statement: &Statement) -> bool {
     // The end of a transaction publishes its writes and releases its locks.
     let ends_work = kind.is_control() && kind != StatementKind::Begin;
     ends_work || Access::of(sql) != Access::Read || sql.contains('(')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_insert_with_common_table_expressions_is_plain_unless_it_can_claim() {
+        for (sql, expected) in [
+            ("insert into jobs values (1)", true),
+            (
+                "WITH new AS (INSERT INTO jobs (updated) VALUES (now()) RETURNING id) TABLE new",
+                true,
+            ),
+            (
+                "with a as (select 1) insert into jobs table a on conflict (id) do update set n = 1",
+                true,
+            ),
+            (
+                "with taken as (update jobs set n = 1 returning id) insert into log table taken",
+                false,
+            ),
+            (
+                "with taken as (select id from jobs for update) insert into log table taken",
+                false,
+            ),
+            ("with a as (select 1) select * from jobs", false),
+        ] {
+            assert_eq!(is_plain_insert(sql), expected, "{sql}");
+        }
+    }
 }
