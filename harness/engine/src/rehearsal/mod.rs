@@ -56,6 +56,7 @@ use indexmap::IndexSet;
 use nix::sys::signal::Signal;
 use rehearsal_checker::check::{CheckResult, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
+use rehearsal_checker::model::Delivery;
 use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{
@@ -484,7 +485,7 @@ impl Rehearsal {
     /// Fails with [`DependencyError::State`] if a server is down, or if the system holds an
     /// exclusive lock on a table. A later call can then succeed.
     pub async fn state(&self) -> Result<Vec<Store>, RehearsalError> {
-        state::read(&self.dependencies).await
+        state::read(&self.dependencies, self.manifest().limits.step).await
     }
 
     /// Returns a sample with the current rows and files, which still lacks its message or request.
@@ -890,11 +891,18 @@ impl Rehearsal {
         })
     }
 
-    /// Ends the lease of every unsettled delivery to a running process. Returns how many of the
+    /// Ends the lease of each selected delivery to a running process. Returns how many of the
     /// messages became available to other consumers. Skips messages on queues without leases, and
     /// rows that an open transaction has locked.
-    pub async fn expire_deliveries(&self, owner: &Incarnation) -> usize {
-        self.coordinator.redelivery().expire_held_by(owner).await
+    pub async fn expire_deliveries(
+        &self,
+        owner: &Incarnation,
+        selects: impl Fn(&Delivery) -> bool,
+    ) -> usize {
+        self.coordinator
+            .redelivery()
+            .expire_held_by(owner, selects)
+            .await
     }
 
     /// Returns whether a dependency has a server that no other rehearsal uses.

@@ -11,17 +11,26 @@ use super::dependencies::{Dependencies, DependencyError};
 use super::error::RehearsalError;
 use super::scratch;
 
-/// The time that one dependency may take. A suspended server never responds.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The least time that one dependency may take. A suspended server never responds.
+const MIN_READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn read(dependencies: &Dependencies) -> Result<Vec<Store>, RehearsalError> {
+/// `step_limit` is `limits.step`, which users raise for a slow machine.
+pub(super) async fn read(
+    dependencies: &Dependencies,
+    step_limit: Duration,
+) -> Result<Vec<Store>, RehearsalError> {
+    let timeout = step_limit.max(MIN_READ_TIMEOUT);
     let has_several_databases = dependencies.databases().len() > 1;
     let reads = dependencies
         .provided
         .iter()
         .map(|(name, provided)| async move {
-            let stores = tokio::time::timeout(READ_TIMEOUT, provided.lease.state(name)).await;
-            let stores = stores.unwrap_or_else(|_| Err(format!("no response in {READ_TIMEOUT:?}")));
+            let stores = tokio::time::timeout(timeout, provided.lease.state(name)).await;
+            let stores = stores.unwrap_or_else(|_| {
+                Err(format!(
+                    "no response in {timeout:?}; on a busy machine, raise `limits.step` above that"
+                ))
+            });
             let mut stores = stores.map_err(|reason| DependencyError::State {
                 dependency: name.clone(),
                 reason,

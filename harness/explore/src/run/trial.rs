@@ -7,6 +7,7 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use rehearsal_checker::history::{Event, ExitCause};
+use rehearsal_checker::model::Delivery;
 use rehearsal_checker::timeline;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::duration::describe;
@@ -640,6 +641,11 @@ impl<'a> Trial<'a> {
         let initial = start.initial;
         let mut final_state = None;
         let mut left_to_timers = None;
+        let failing: &[FaultId] = if self.only_holds_calls() {
+            &[]
+        } else {
+            &start.faults
+        };
         // Reading the state is costly, so it is not read again during this part of a silence.
         let mut reads_paused = Duration::ZERO..Duration::ZERO;
         let is_final = async |pending: &[Reason], quiet: Duration| {
@@ -652,7 +658,7 @@ impl<'a> Trial<'a> {
             left_to_timers = is_long.then(|| pending.to_vec());
             match workload.pace.next(has_work, quiet) {
                 Next::ExpireDeliveries => {
-                    return Ok(!skip_visibility_timeouts(deployment).await && is_long);
+                    return Ok(!skip_visibility_timeouts(deployment, failing).await && is_long);
                 }
                 Next::Compare if is_long || !reads_paused.contains(&quiet) => {}
                 Next::Compare | Next::Wait => return Ok(false),
@@ -1104,12 +1110,25 @@ fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
 }
 
 /// Makes the messages that running processes have abandoned visible again. A real queue does the
-/// same later. Returns whether there were any.
-async fn skip_visibility_timeouts(deployment: &Deployment) -> bool {
+/// same later. `failing` has the faults that can fail a job. Returns whether there were any messages.
+async fn skip_visibility_timeouts(deployment: &Deployment, failing: &[FaultId]) -> bool {
     // Ending a timeout early would make the recovery look faster than it is.
     if deployment.manifest().limits.recovery.is_some() && deployment.is_skipping() {
         return false;
     }
+    let hits = failing
+        .iter()
+        .flat_map(|fault| deployment.rehearsal().hits(*fault));
+    let last_hit = hits.map(|hit| hit.call).max();
+    // A library can acknowledge a finished job much later, as apalis does with its next poll. So a
+    // delivery that met no fault is left to the library's own timers, if time can be skipped.
+    let is_abandoned = |delivery: &Delivery| {
+        let has_library = deployment.manifest().dependencies[&delivery.dependency]
+            .preset
+            .is_some();
+        let met_fault = last_hit.is_some_and(|hit| delivery.call <= hit);
+        met_fault || !has_library || !deployment.is_skipping()
+    };
     let mut has_expired = false;
     for process in deployment.rehearsal().incarnations() {
         let consumes = &deployment.manifest().processes[&process.role].consumes;
@@ -1123,7 +1142,14 @@ async fn skip_visibility_timeouts(deployment: &Deployment) -> bool {
                 .config
                 .renews_leases(queue)
         });
-        if times_out && !renews && deployment.rehearsal().expire_deliveries(&process).await > 0 {
+        if times_out
+            && !renews
+            && deployment
+                .rehearsal()
+                .expire_deliveries(&process, is_abandoned)
+                .await
+                > 0
+        {
             deployment.disturb();
             has_expired = true;
         }

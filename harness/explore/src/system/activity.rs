@@ -340,11 +340,8 @@ impl Activity<'_> {
     /// Returns the latest call that another instance of `held`'s role made for the workload. A process that
     /// runs several jobs at once is its own rival once it has received a message.
     fn last_other_call(&self, held: &Incarnation, since: Instant) -> Option<&AnsweredCall> {
-        let is_own_rival = self.manifest.is_concurrent(&held.role)
-            && self
-                .calls
-                .after(since)
-                .any(|answered| answered.call.incarnation == *held && answered.received > 0);
+        let is_own_rival =
+            self.manifest.is_concurrent(&held.role) && self.has_received_since(held, since);
         self.calls.after(since).find(|answered| {
             let caller = &answered.call.incarnation;
             caller.role == held.role
@@ -356,6 +353,12 @@ impl Activity<'_> {
     /// Returns whether another instance of `held`'s role has worked after `since`.
     pub(crate) fn has_taken_over(&self, held: &Incarnation, since: Instant) -> bool {
         self.last_other_call(held, since).is_some()
+    }
+
+    pub(crate) fn has_received_since(&self, process: &Incarnation, since: Instant) -> bool {
+        self.calls
+            .after(since)
+            .any(|answered| answered.call.incarnation == *process && answered.received > 0)
     }
 
     /// Returns whether another instance of `held`'s role has received a message after `since`.

@@ -835,7 +835,7 @@ impl FaultPhase<'_> {
             }
             since = self.deployment.now();
         }
-        let has_expired = rehearsal.expire_deliveries(held).await > 0;
+        let has_expired = rehearsal.expire_deliveries(held, |_| true).await > 0;
         // Only a suspended process stops renewing a lease that the harness cannot end.
         let has_lease = has_expired
             || is_paused
@@ -857,6 +857,19 @@ impl FaultPhase<'_> {
         let has_taken_over = || self.has_taken_over(held, since);
         if !wait_until(self.pace.job_pause(), has_taken_over).await {
             self.slot.release();
+            // A worker that prefetches can take its own job again. Its next poll then waits behind
+            // those of the other instances.
+            if has_expired
+                && self
+                    .deployment
+                    .activity(|activity| activity.has_received_since(held, since))
+            {
+                let is_finished = rehearsal.expire_deliveries(held, |_| true).await == 0;
+                // One of its children has already run the second copy.
+                if is_finished && !is_paused {
+                    return Ok(None);
+                }
+            }
         }
         while has_expired && !has_taken_over() && self.awaits_poll(since).await? {
             self.skip_toward_poll(hit).await;

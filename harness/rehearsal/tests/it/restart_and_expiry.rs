@@ -142,12 +142,12 @@ async fn check_expiry(rehearsal: &Rehearsal, url: &str, address: &str) {
     connection.execute(claim).await.unwrap();
     for lock in ["begin; select from jobs for update", "begin; lock jobs"] {
         connection.execute(lock).await.unwrap();
-        let expired = with_timeout(rehearsal.expire_deliveries(&worker)).await;
+        let expired = with_timeout(rehearsal.expire_deliveries(&worker, |_| true)).await;
         assert_eq!(expired, 0, "{lock}");
         connection.execute("commit").await.unwrap();
     }
     redis(address, "XREADGROUP GROUP g one STREAMS events >").await;
-    assert_eq!(rehearsal.expire_deliveries(&worker).await, 2);
+    assert_eq!(rehearsal.expire_deliveries(&worker, |_| true).await, 2);
     assert_eq!(rehearsal.queues().visible_count("jobs").await.unwrap(), 1);
     let claimed = redis(address, "XAUTOCLAIM events g two 60000 0").await;
     assert!(claimed.contains("body"), "{claimed}");

@@ -50,15 +50,19 @@ impl Redelivery {
         }
     }
 
-    /// Ends the visibility timeouts of all deliveries to `owner` whose queues allow that. Returns
-    /// how many messages became visible.
-    pub(crate) async fn expire_held_by(&self, owner: &Incarnation) -> usize {
+    /// Ends the visibility timeouts of the selected deliveries to `owner` whose queues allow that.
+    /// Returns how many messages became visible.
+    pub(crate) async fn expire_held_by(
+        &self,
+        owner: &Incarnation,
+        selects: impl Fn(&Delivery) -> bool,
+    ) -> usize {
         let mut deliveries: Vec<Delivery> = self
             .shared
             .state()
             .journal
             .deliveries(|all| all.unsettled_by_owner(owner).cloned().collect());
-        deliveries.retain(|delivery| self.can_expire(delivery));
+        deliveries.retain(|delivery| self.can_expire(delivery) && selects(delivery));
         self.revoke(deliveries).await
     }
 
