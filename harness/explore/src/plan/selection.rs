@@ -30,7 +30,18 @@ pub(crate) fn reduce(plan: &mut TestPlan) {
         .filter(|index| is_kept[*index])
         .map(subject)
         .collect();
+    let has_other_tests = !tried.is_empty();
     for (index, is_kept) in is_kept.iter_mut().enumerate().rev() {
+        let test = &all[index];
+        let flow = plan.flow_of(test);
+        // A job that is acknowledged before it runs has no lease to lose.
+        if has_other_tests
+            && test.fault == FaultKind::Redelivered
+            && flow.target(test).is_some_and(|call| is_library(flow, call))
+        {
+            continue;
+        }
+
         *is_kept |= tried.insert(subject(index));
     }
     for (test, is_kept) in all.into_iter().zip(is_kept) {
@@ -89,7 +100,8 @@ impl Selection {
             FaultKind::LostReply if is_library(flow, target) && !target.kind.is_delivery() => false,
             // The caller sees an error either way, and nothing durable has changed.
             FaultKind::LostReply | FaultKind::Unanswered => target.kind != CallKind::Read,
-            FaultKind::Redelivered => !only_reads,
+            // At a library's call, the job has not begun or is over, and a kill repeats as much of it.
+            FaultKind::Redelivered => !only_reads && !is_library(flow, target),
             FaultKind::Rejected | FaultKind::LostRequest | FaultKind::Unavailable if only_reads => {
                 let deliveries = earlier
                     .iter()
@@ -258,5 +270,22 @@ mod tests {
             ),
             "receive, update a, send"
         );
+    }
+
+    #[test]
+    fn a_second_delivery_is_tested_only_inside_the_job() {
+        assert_eq!(
+            kept(FaultKind::Redelivered, "update a, ack", &["pay"]),
+            "update a"
+        );
+
+        let mut early_ack = plan(FaultKind::Kill, "ack, update a", &["pay"]);
+        let kills = early_ack.tests.clone();
+        early_ack.tests.push(TestCase {
+            fault: FaultKind::Redelivered,
+            ..kills[0].clone()
+        });
+        reduce(&mut early_ack);
+        assert_eq!(early_ack.tests.len(), kills.len());
     }
 }

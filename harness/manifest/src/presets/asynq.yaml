@@ -9,11 +9,11 @@ redis:
       list: "asynq:{{queue}}:pending"
       processing: "asynq:{{queue}}:active"
       # Unlike asynq's recoverer, this does not use up a retry, because that count is in Protobuf.
-      expire:
-        - "LREM asynq:{{queue}}:active 0 {job}"
-        - "ZREM asynq:{{queue}}:lease {job}"
-        - "HSET asynq:{{queue}}:t:{job} state pending"
-        - "RPUSH asynq:{{queue}}:pending {job}"
+      expire: |
+        redis.call('LREM', 'asynq:{{queue}}:active', 0, job)
+        redis.call('ZREM', 'asynq:{{queue}}:lease', job)
+        redis.call('HSET', 'asynq:{{queue}}:t:' .. job, 'state', 'pending')
+        redis.call('RPUSH', 'asynq:{{queue}}:pending', job)
       dead_letter: "{queue}-archived"
     "{queue}-scheduled": { sorted_set: "asynq:{{queue}}:scheduled" }
     "{queue}-retry": { sorted_set: "asynq:{{queue}}:retry" }

@@ -7,10 +7,10 @@ redis:
     "{queue}":
       list: "bull:{queue}:wait"
       processing: "bull:{queue}:active"
-      expire:
-        - LREM bull:{queue}:active 1 {job}
-        - DEL bull:{queue}:{job}:lock
-        - RPUSH bull:{queue}:wait {job}
+      expire: |
+        redis.call('LREM', 'bull:{queue}:active', 1, job)
+        redis.call('DEL', 'bull:{queue}:' .. job .. ':lock')
+        redis.call('RPUSH', 'bull:{queue}:wait', job)
       dead_letter: "{queue}-failed"
     # This set also holds retries with a backoff, and the next run of each repeating job.
     "{queue}-delayed": { sorted_set: "bull:{queue}:delayed", recurring: "repeat:" }

@@ -6,7 +6,13 @@ default_queue: celery
 redis:
   job_name: &name '"task": ?"([^"]+)"'
   queues:
-    "{queue}": { list: "{queue}", processing: unacked }
+    "{queue}":
+      list: "{queue}"
+      processing: unacked
+      expire: |
+        redis.call('HDEL', key, member)
+        redis.call('ZREM', 'unacked_index', member)
+        redis.call('RPUSH', '{queue}', job)
   bookkeeping: [_kombu.*, unacked_index, unacked_mutex]
   signs: [" _kombu.binding.", " unacked_index"]
   recovery: 1h

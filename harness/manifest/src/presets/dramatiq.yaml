@@ -9,14 +9,14 @@ redis:
     "{queue}":
       list: "dramatiq:{queue}"
       processing: "dramatiq:__acks__.*.{queue}"
-      expire: ["SREM {key} {job}", "RPUSH dramatiq:{queue} {job}"]
+      expire: redis.call('SREM', key, job); redis.call('RPUSH', 'dramatiq:{queue}', job)
       # One poll in a thousand looks for dead workers, so no horizon is sure to see that.
       expire_on_exit: true
       dead_letter: "{queue}-dead"
     "{queue}-delayed":
       list: "dramatiq:{queue}.DQ"
       processing: "dramatiq:__acks__.*.{queue}.DQ"
-      expire: ["SREM {key} {job}", "RPUSH dramatiq:{queue}.DQ {job}"]
+      expire: redis.call('SREM', key, job); redis.call('RPUSH', 'dramatiq:{queue}.DQ', job)
       expire_on_exit: true
     "{queue}-dead": { sorted_set: "dramatiq:{queue}.XQ" }
   bookkeeping: ["dramatiq:__heartbeats__"]

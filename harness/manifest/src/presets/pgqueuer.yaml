@@ -2,6 +2,7 @@
 library: PgQueuer
 commands: [pgq run]
 default_queue: jobs
+is_concurrent: true
 postgres:
   job_name: '"entrypoint": ?"([^"]+)"'
   queues:
@@ -11,6 +12,11 @@ postgres:
       in_flight: status = 'picked'
       due: execute_after <= now()
       claim: queue_manager_id
+      # The versions without `attempts` take a job from its worker only if `retry_timer` is set.
+      expire: >-
+        update pgqueuer set status = 'queued', queue_manager_id = null
+        where id = $1::bigint and status = 'picked' and to_jsonb(pgqueuer) ? 'attempts'
+      expire_on_exit: false
   bookkeeping: [pgqueuer_log, pgqueuer_statistics]
   signs: [pgqueuer]
   windows:

@@ -7,7 +7,16 @@ redis:
   # The queue has only IDs. The worker then reads the hash of the job.
   job_name: '(?m)^description\n([\w.]+)\('
   queues:
-    "{queue}": { list: "rq:queue:{queue}", processing: ["rq:queue:{queue}:intermediate", "rq:wip:{queue}"] }
+    "{queue}":
+      list: "rq:queue:{queue}"
+      processing: ["rq:queue:{queue}:intermediate", "rq:wip:{queue}"]
+      expire: |
+        local record = 'rq:job:' .. job
+        local retries = tonumber(redis.call('HGET', record, 'retries_left')) or 0
+        if key ~= 'rq:wip:{queue}' or retries == 0 then return 0 end
+        redis.call('ZREM', key, member)
+        redis.call('HSET', record, 'status', 'queued', 'retries_left', retries - 1)
+        redis.call('RPUSH', 'rq:queue:{queue}', job)
   # A finished job leaves its registry after 500 s, so a slow recovery may find that empty.
   bookkeeping: ["rq:finished:*", "rq:worker:*", "rq:workers*", "rq:queues", "rq:clean_registries:*", "rq:execution*", "rq:scheduler*"]
   signs: [" rq:"]

@@ -32,6 +32,12 @@ impl Config for SqlConfig {
             .get(queue)
             .is_some_and(|config| config.expire.is_some())
     }
+
+    fn renews_leases(&self, queue: &str) -> bool {
+        self.queues
+            .get(queue)
+            .is_some_and(|config| config.expire.is_some() && !config.expires_on_exit)
+    }
 }
 
 /// A queue that is stored in a table. The conditions and expressions in these fields are written in
@@ -58,9 +64,10 @@ pub struct TableQueue {
     /// The statement that enqueues a message. It takes the message body as `$1` and returns the new
     /// row's ID.
     pub insert: Option<String>,
-    /// The statement that makes a row available again after its worker exits. `$1` is the row ID as
-    /// text.
+    /// The statement that makes a row available again. `$1` is the row ID as text.
     pub expire: Option<String>,
+    /// Whether it also stands in for the recovery from a dead worker.
+    pub expires_on_exit: bool,
     /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.

@@ -16,19 +16,10 @@ use super::client::{ClientError, ConnectionSettings, RedisClient};
 use super::confinement::{Confinement, account_rules, denied_commands};
 use super::state;
 use super::value::RespValue;
-use super::view::{OrphanAction, QueueView, number};
+use super::view::{OrphanAction, QueueView, Requeued, number};
 
 /// The Redis key that reserves a database on an external server for one rehearsal.
 const CLAIM_KEY: &[u8] = b"rehearsal:claimed-by";
-/// Takes the values of `{job}` and `{key}`, and then the commands to run with them.
-const REVOKE_SCRIPT: &str = "
-for index = 3, #ARGV do
-  local words = {}
-  for word in ARGV[index]:gmatch('%S+') do
-    words[#words + 1] = word:gsub('{(%a+)}', { job = ARGV[1], key = ARGV[2] })
-  end
-  redis.call(unpack(words))
-end";
 /// The default number of databases on a server.
 const DEFAULT_DATABASE_COUNT: u32 = 16;
 
@@ -317,8 +308,8 @@ impl RedisService {
     /// stored it in another key, the element is lost. Otherwise the element is either made
     /// available to other consumers, or left where it is for the system to recover.
     pub(crate) async fn expire(&self, receipt: &str) -> Result<Expiry, ClientError> {
-        if let Some(arguments) = self.view.requeue(receipt, true) {
-            return self.run_expire_commands(&arguments).await;
+        if let Some(requeued) = self.view.requeue(receipt, true) {
+            return self.run_expire_script(requeued).await;
         }
         match self.view.handle_orphan(receipt) {
             OrphanAction::Leave => Ok(Expiry::Unchanged),
@@ -330,18 +321,26 @@ impl RedisService {
         }
     }
 
-    /// Takes a delivery from a live consumer, with its queue's `expire` commands if it has any.
+    /// Takes a delivery from a live consumer, with its queue's `expire` script if it has one.
     pub(crate) async fn revoke(&self, receipt: &str) -> Result<Expiry, ClientError> {
         match self.view.requeue(receipt, false) {
-            Some(arguments) => self.run_expire_commands(&arguments).await,
+            Some(requeued) => self.run_expire_script(requeued).await,
             None => self.expire(receipt).await,
         }
     }
 
-    async fn run_expire_commands(&self, arguments: &[Bytes]) -> Result<Expiry, ClientError> {
-        let mut args = vec![b"EVAL", REVOKE_SCRIPT.as_bytes(), b"0"];
-        args.extend(arguments.iter().map(|argument| &argument[..]));
-        self.query(&args).await.map(|_| Expiry::Visible)
+    async fn run_expire_script(&self, requeued: Requeued) -> Result<Expiry, ClientError> {
+        // This stays on the first line, so that an error has the line number of the manifest's script.
+        let script = format!("local job, key, member = unpack(ARGV) {}", requeued.script);
+        let [job, key, member] = &requeued.arguments;
+        let reply = self
+            .query(&[b"EVAL", script.as_bytes(), b"0", job, key, member])
+            .await?;
+        if matches!(reply, RespValue::Integer(0)) {
+            self.view.cancel_requeue(requeued);
+            return Ok(Expiry::Unchanged);
+        }
+        Ok(Expiry::Visible)
     }
 
     /// Adds an element to a queue and returns its queue message ID.

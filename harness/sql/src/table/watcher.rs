@@ -678,8 +678,29 @@ impl TableWatcher {
         Ok(message_id(name, &id))
     }
 
-    /// Tries to make a delivered row available to other consumers.
-    async fn try_expire(&self, name: &str, receipt: &str) -> Result<Expiry, TableError> {
+    /// Makes a delivered row available to other consumers. Waits briefly if it is locked.
+    async fn end_delivery(
+        &self,
+        queue: &str,
+        receipt: &str,
+        has_owner_exited: bool,
+    ) -> Result<Expiry, QueueFailure> {
+        let deadline = Instant::now() + POLL_LOCK_WAIT;
+        loop {
+            let expired = self.try_expire(queue, receipt, has_owner_exited).await;
+            if !matches!(expired, Ok(Expiry::Locked)) || Instant::now() >= deadline {
+                return expired.map_err(QueueFailure::during("a request to expire a delivery"));
+            }
+            tokio::time::sleep(LOCK_RETRY_DELAY).await;
+        }
+    }
+
+    async fn try_expire(
+        &self,
+        name: &str,
+        receipt: &str,
+        has_owner_exited: bool,
+    ) -> Result<Expiry, TableError> {
         let Some(queue) = self.queues.get(name) else {
             return Ok(Expiry::Unchanged);
         };
@@ -689,7 +710,11 @@ impl TableWatcher {
         let Some(tracked) = all_tracked.find(|tracked| tracked.receipt() == receipt) else {
             return Ok(Expiry::Unchanged);
         };
-        let expire = match (&tracked.state, &queue.expire) {
+        let statement = queue
+            .expire
+            .as_ref()
+            .filter(|_| queue.expires_on_exit || !has_owner_exited);
+        let expire = match (&tracked.state, statement) {
             // The row is released when the consumer's transaction ends. `on_close` reports that.
             (RowState::Locked(..), _) => return Ok(Expiry::Unchanged),
             (RowState::Waiting, _) => {
@@ -748,15 +773,15 @@ impl Queues for TableWatcher {
         queue: &'a str,
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
-        Box::pin(async {
-            let deadline = Instant::now() + POLL_LOCK_WAIT;
-            let mut expired = self.try_expire(queue, receipt).await;
-            while matches!(expired, Ok(Expiry::Locked)) && Instant::now() < deadline {
-                tokio::time::sleep(LOCK_RETRY_DELAY).await;
-                expired = self.try_expire(queue, receipt).await;
-            }
-            expired.map_err(QueueFailure::during("a request to expire a delivery"))
-        })
+        Box::pin(self.end_delivery(queue, receipt, true))
+    }
+
+    fn revoke<'a>(
+        &'a self,
+        queue: &'a str,
+        receipt: &'a str,
+    ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
+        Box::pin(self.end_delivery(queue, receipt, false))
     }
 }
 

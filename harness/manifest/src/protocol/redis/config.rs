@@ -38,7 +38,7 @@ impl Config for RedisConfig {
     fn renews_leases(&self, queue: &str) -> bool {
         self.queues
             .get(queue)
-            .is_some_and(|config| !config.expire.is_empty())
+            .is_some_and(|config| config.expire.is_some())
     }
 
     fn find_queue(&self, server_name: &str) -> Option<&String> {

@@ -8,9 +8,9 @@ pub struct RedisQueue {
     pub kind: KeyKind,
     /// The lists, sorted sets or hashes that hold elements while they are in flight.
     pub processing: Vec<KeyPattern>,
-    /// The commands that return an element from a live worker to the queue. `{job}` stands for it.
-    pub expire: Vec<String>,
-    /// Whether they also stand in for the recovery from a dead worker.
+    /// The Lua script that returns an element from a live worker to the queue.
+    pub expire: Option<String>,
+    /// Whether it also stands in for the recovery from a dead worker.
     pub expires_on_exit: bool,
     /// The start of the members of a sorted set that are the next runs of recurring jobs.
     pub recurring: Option<String>,
@@ -60,7 +60,7 @@ impl RedisQueue {
 
     /// Returns whether a taken element can become available again after a timeout, as in SQS.
     pub fn has_visibility(&self) -> bool {
-        !self.expire.is_empty()
+        self.expire.is_some()
             || matches!(
                 self.kind,
                 KeyKind::Stream { .. } | KeyKind::Sorted { claim: Some(_), .. }

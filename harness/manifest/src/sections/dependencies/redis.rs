@@ -52,15 +52,16 @@ keys! {
     /// With `sorted_set`: the text with which the next run of a recurring job starts. Such a member is not
     /// unfinished work.
     RECURRING("recurring") { shape: Text, default: Described("none"), example: "repeat" }
-    /// With `processing`: the commands that take an element from a worker that is still running, and return
-    /// it to the queue, as the library does after a lease has expired. They run as one script. Spaces
-    /// separate their words, `{job}` stands for the element, and `{key}` for the key that holds it.
+    /// With `processing`: a Lua script that takes an element from a worker that is still running, and
+    /// returns it to the queue, as the library does after a lease has expired. `job` is the element, `key`
+    /// the key that holds it, and `member` its name there. The script returns 0, and changes nothing, if the
+    /// library would not run this job again.
     EXPIRE("expire") {
-        shape: AnyOf(&[Text, List(&Text)]),
+        shape: Text,
         default: Described("none; a second delivery is not tested"),
-        example: "LMOVE jobs:processing jobs LEFT RIGHT",
+        example: "redis.call('LREM', key, 1, job); redis.call('RPUSH', 'jobs', job)",
     }
-    /// With `expire`: also runs those commands as soon as a worker has exited. Use it for a library whose
+    /// With `expire`: also runs that script as soon as a worker has exited. Use it for a library whose
     /// own recovery depends on chance. That recovery is then not tested.
     EXPIRE_ON_EXIT("expire_on_exit") { shape: Flag, default: Literal("false"), example: "true" }
     /// The name of this queue's dead-letter queue, as written in the manifest.
@@ -113,9 +114,10 @@ fn read_queue<'n>(
         None => None,
         Some(target) => Some(check_dead_letter(cx, name, target, names)?),
     };
-    let expire: Vec<String> =
-        table.or_default(cx, RedisQueueKeys::EXPIRE, super::sql::read_words)?;
-    if expire.is_empty() {
+    let expire = table
+        .text(cx, RedisQueueKeys::EXPIRE)?
+        .map(|(script, _)| script.to_owned());
+    if expire.is_none() {
         table.reject(
             cx,
             &[RedisQueueKeys::EXPIRE_ON_EXIT],

@@ -64,13 +64,16 @@ keys! {
         default: Described("none"),
         example: "insert into jobs (body) values ($1::jsonb) returning id",
     }
-    /// A statement that makes a row available again. rehearse runs it as soon as the row's worker
-    /// has exited. `$1` or `?` is the row ID as text.
+    /// A statement that makes a row available again, as the system does after a lease has expired.
+    /// `$1` or `?` is the row ID as text.
     EXPIRE("expire") {
         shape: Text,
         default: Described("wait for the system's own timeout"),
         example: "update jobs set status = 'new' where id = $1::bigint",
     }
+    /// With `expire`: also runs that statement as soon as a worker has exited. Set it to `false` to test
+    /// the system's own recovery.
+    EXPIRE_ON_EXIT("expire_on_exit") { shape: Flag, default: Literal("true"), example: "false" }
     /// The name of this queue's dead-letter queue, as written in the manifest.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
     /// Set this to `false` if no process receives from the queue. Without it, messages in that
@@ -102,6 +105,14 @@ fn read_queue<'n>(
     if insert.is_none() {
         cx.queues_without_insert.insert(name.to_owned());
     }
+    let expire = optional(cx, TableQueueKeys::EXPIRE)?;
+    if expire.is_none() {
+        table.reject(
+            cx,
+            &[TableQueueKeys::EXPIRE_ON_EXIT],
+            "a queue with `expire`",
+        );
+    }
     Some(TableQueue {
         table: required(cx, TableQueueKeys::TABLE)?,
         waiting: required(cx, TableQueueKeys::WAITING)?,
@@ -112,18 +123,15 @@ fn read_queue<'n>(
         claim: optional(cx, TableQueueKeys::CLAIM)?,
         calls,
         insert,
-        expire: optional(cx, TableQueueKeys::EXPIRE)?,
+        expire,
+        expires_on_exit: table.flag(cx, TableQueueKeys::EXPIRE_ON_EXIT)?,
         dead_letter,
         unconsumed: !table.flag(cx, TableQueueKeys::CONSUMED)?,
     })
 }
 
 /// Reads a string or a list of strings.
-pub(super) fn read_words<'n>(
-    cx: &mut Context<'n>,
-    node: &'n Node,
-    key_path: &str,
-) -> Option<Vec<String>> {
+fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
     read_each(one_or_many(node), |node| {
         text(cx, node, key_path).map(str::to_owned)
     })

@@ -68,6 +68,17 @@ pub(crate) struct QueueView {
     database: OnceLock<u32>,
 }
 
+/// An element that an `expire` script is about to return to its queue.
+pub(crate) struct Requeued {
+    pub(crate) script: String,
+    /// The element, its processing key, and its name in that key.
+    pub(crate) arguments: [Bytes; 3],
+    number: u64,
+    /// The state before, for [`QueueView::cancel_requeue`].
+    location: Location,
+    owner: Option<Caller>,
+}
+
 impl QueueView {
     pub(crate) fn new(queues: IndexMap<String, RedisQueue>) -> Self {
         Self {
@@ -216,9 +227,9 @@ impl QueueView {
         self.state().handle_orphan(receipt)
     }
 
-    /// Marks a delivered element as waiting, if its queue has `expire` commands. Returns the element,
-    /// its processing key and those commands.
-    pub(crate) fn requeue(&self, receipt: &str, has_owner_exited: bool) -> Option<Vec<Bytes>> {
+    /// Marks a delivered element as waiting, if its queue has an `expire` script. Call this before the
+    /// script runs, because the next delivery can overtake the script's reply.
+    pub(crate) fn requeue(&self, receipt: &str, has_owner_exited: bool) -> Option<Requeued> {
         let mut state = self.state();
         let number = state.delivered_as(receipt)?;
         state.elements.update(number, |element| {
@@ -229,16 +240,30 @@ impl QueueView {
             let Location::Processing(places) = &element.location else {
                 return None;
             };
-            if queue.expire.is_empty() || has_owner_exited && !queue.expires_on_exit {
+            if has_owner_exited && !queue.expires_on_exit {
                 return None;
             }
-            let (key, _) = places.first()?;
-            let mut arguments = vec![element.text.clone(), key.clone()];
-            arguments.extend(queue.expire.iter().cloned().map(Bytes::from));
-            element.location = Location::Waiting;
-            element.owner = None;
-            Some(arguments)
+            let script = queue.expire.clone()?;
+            let (key, member) = places.first()?.clone();
+            Some(Requeued {
+                script,
+                arguments: [element.text.clone(), key, member],
+                number,
+                location: std::mem::replace(&mut element.location, Location::Waiting),
+                owner: element.owner.take(),
+            })
         })
+    }
+
+    /// Gives an element back to its owner, because the script has left it there.
+    pub(crate) fn cancel_requeue(&self, requeued: Requeued) {
+        let mut state = self.state();
+        if state.elements.contains(requeued.number) {
+            state.elements.update(requeued.number, |element| {
+                element.location = requeued.location;
+                element.owner = requeued.owner;
+            });
+        }
     }
 
     /// Finishes the elements that `caller` popped but never stored in a processing key. Polling the

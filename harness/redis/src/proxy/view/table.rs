@@ -144,6 +144,10 @@ impl std::ops::Index<u64> for ElementTable {
 }
 
 impl ElementTable {
+    pub(super) fn contains(&self, number: u64) -> bool {
+        self.all.contains_key(&number)
+    }
+
     pub(super) fn add(&mut self, element: TrackedElement) -> u64 {
         self.added += 1;
         for index_key in index_keys(&element) {

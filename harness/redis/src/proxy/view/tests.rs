@@ -19,7 +19,7 @@ pub(super) fn worker(start: u32) -> Caller {
 
 pub(super) fn queue(kind: KeyKind, processing: &[&str]) -> RedisQueue {
     RedisQueue {
-        expire: Vec::new(),
+        expire: None,
         expires_on_exit: false,
         recurring: None,
         kind,
@@ -378,7 +378,7 @@ fn modified_requeue_preserves_element_identity() {
 #[test]
 fn a_requeued_element_is_delivered_again() {
     let queue = RedisQueue {
-        expire: vec!["LMOVE busy jobs LEFT LEFT".to_owned()],
+        expire: Some(String::new()),
         ..list("jobs", &["busy"])
     };
     let mut fixture = Fixture::new(&[("jobs", queue)]);
@@ -390,23 +390,25 @@ fn a_requeued_element_is_delivered_again() {
         )
     };
     take(&mut fixture);
-    assert_eq!(fixture.view.requeue("jobs-1~1", true), None);
-    assert_eq!(fixture.view.requeue("jobs-1~1", false).unwrap()[0], "7");
-    assert_eq!(fixture.view.requeue("jobs-1~1", false), None);
+    assert!(fixture.view.requeue("jobs-1~1", true).is_none());
+    let declined = fixture.view.requeue("jobs-1~1", false).unwrap();
+    fixture.view.cancel_requeue(declined);
+    assert!(fixture.view.requeue("jobs-1~1", false).is_some());
+    assert!(fixture.view.requeue("jobs-1~1", false).is_none());
     assert_eq!(take(&mut fixture), ["jobs delivered jobs-1~2"]);
 }
 
 #[test]
 fn expiry_on_exit_names_the_key_of_the_dead_worker() {
     let queue = RedisQueue {
-        expire: vec!["LREM {key} 0 {job}".to_owned()],
+        expire: Some(String::new()),
         expires_on_exit: true,
         ..list("jobs", &["busy:*"])
     };
     let mut fixture = Fixture::new(&[("jobs", queue)]);
     fixture.run(&worker(1), "RPOPLPUSH jobs busy:a", text("7"));
     assert_eq!(
-        fixture.view.requeue("jobs-1~1", true).unwrap(),
-        ["7", "busy:a", "LREM {key} 0 {job}"]
+        fixture.view.requeue("jobs-1~1", true).unwrap().arguments,
+        ["7", "busy:a", "7"]
     );
 }
