@@ -7,6 +7,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use rehearsal_core::call::ReplyKind;
 use rehearsal_engine::rehearsal::{RehearsalError, Stride};
 use rehearsal_run::{Interrupt, Keep, Scheduler, Slot};
 
@@ -401,8 +402,12 @@ impl Tester {
                 };
                 let mut outcome = self.outcome(test, result);
                 outcome.attempts = attempt;
-                // With one message, every run must make the same calls.
-                if is_missed && test.messages == 1 && test.then.is_none() {
+                // With one message, every run must make the same calls. But a poll without a timeout
+                // never gets its empty reply.
+                let is_empty_poll = test.site.crash_point().is_some_and(|point| {
+                    point.phase == Phase::Idle && point.reply == Some(ReplyKind::Empty)
+                });
+                if is_missed && !is_empty_poll && test.messages == 1 && test.then.is_none() {
                     outcome.mark = Mark::Inconclusive;
                 }
                 let mut equivalents = test.equivalents.iter().zip(&test.merged);
