@@ -102,10 +102,16 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
             .or_default();
         // Pairs are tested in random order, so they have no neighbors and form one window.
         if outcome.mark != Mark::Inconclusive && trigger.then.is_none() {
-            // Damage to the next message has another cause than the same damage to this one.
-            let hits_next = |outcome: &Outcome| outcome.follow_up == Some(FollowUp::Failed);
+            // The same damage has another cause if it hits the next message, or if the job never ends.
+            let circumstances = |outcome: &Outcome| {
+                (
+                    outcome.follow_up == Some(FollowUp::Failed),
+                    outcome.mark == Mark::Stuck,
+                )
+            };
             open.retain(|key, at| {
-                damage.contains_key(key) && hits_next(windows[*at].example()) == hits_next(outcome)
+                damage.contains_key(key)
+                    && circumstances(windows[*at].example()) == circumstances(outcome)
             });
         }
         let position = flow

@@ -520,4 +520,21 @@ mod tests {
         };
         assert_eq!(["insert a", "POST /b"].map(advises_key), [false, true]);
     }
+
+    #[test]
+    fn a_stuck_job_is_not_merged_with_the_loss_at_the_next_call() {
+        let mut stuck = failed(
+            after(LostReply, "receive"),
+            &[(Missing, "a"), (Missing, "b")],
+        );
+        stuck.mark = Mark::Stuck;
+        let outcomes = [
+            stuck,
+            failed(after(LostReply, "insert a"), &[(Missing, "b")]),
+        ];
+        assert_eq!(
+            describe("receive, insert a, insert b, ack", &outcomes).len(),
+            2
+        );
+    }
 }
