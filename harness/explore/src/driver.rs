@@ -116,8 +116,9 @@ fn run(
         duration: control_time,
         // A test costs about as much as a control run. There are two of those for each workload, and
         // two without work.
-        estimate: control_time.saturating_mul(count(singles.len() - reused))
-            / count(2 * behavior.baseline.workloads.len() + 2),
+        estimate: (control_time.saturating_mul(count(singles.len() - reused))
+            / count(2 * behavior.baseline.workloads.len() + 2))
+        .min(behavior.context.request.until.unwrap_or(Duration::MAX)),
     });
     let mut run = Run {
         behavior: &behavior,

@@ -254,6 +254,15 @@ fn print_results(
     let full_report = full_report.map_err(CommandError::harness_error)?;
     print_findings(summary, sql, console);
     let mut text = summary.tests(exploration, sql);
+    let planned = exploration.plan.for_shard(request.shard).len();
+    let untested = planned.saturating_sub(exploration.outcomes.len());
+    if untested > 0 && request.until.is_some() && !exploration.interrupted {
+        let command = resume_command(arguments, request);
+        let _ = writeln!(
+            text,
+            "out of time: `--for` left out {untested} of {planned} tests; run them with `{command}`"
+        );
+    }
     if arguments.timings {
         text += &sql.format_text(&exploration.timings.to_string());
     }

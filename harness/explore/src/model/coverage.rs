@@ -146,7 +146,8 @@ Self::NotAwaited => f.write_str("a delayed job, which recurs or is due only afte
             Self::NotRepeatable(fault) => {
                 write!(f, "`{fault}`: it cannot be combined with `--times every`")
             }
-            Self::NotApplicable(fault) => write!(
+            Self::NotApplicable(fault @ FaultKind::PermanentError) => write!(f, "`{fault}`: no HTTP or mail call was made; by itself, `--fault {fault}` also fails inserts"),
+Self::NotApplicable(fault) => write!(
                 f,
                 "`{fault}`: it applies to none of the calls that were made"
             ),

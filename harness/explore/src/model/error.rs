@@ -145,7 +145,9 @@ impl ExploreError {
             Self::UnknownJob(_) => {
                 "use the name under which the library registers the job, or that of a file in rehearsal-samples without `.json`"
             }
-            Self::UnknownPoint(_) => "copy the whole command from the `rerun:` line of the failure",
+            Self::UnknownPoint(_) => {
+                "copy the whole command from the `rerun:` line of the failure; if your fix has changed the calls, run `rehearse explore` without `--point`"
+            }
             Self::Unstable(differences) => return ignore_hint(differences),
             Self::UnknownProcess { name, known } => {
                 let nearest = rehearsal_manifest::nearest(name, known.iter().map(String::as_str));

@@ -147,7 +147,12 @@ impl<'a> ProgressPrinter<'a> {
         let painter = console.painter();
         let verdict = outcome.mark.exit();
         let safe = |text: &str| printable(&self.sql.format_text(text));
-        let left = format!("about {} s left", remaining.as_secs());
+        // After the limit of `--for`, the tests that have started still run to their end.
+        let left = if remaining.is_zero() && done < total {
+            "finishing the running tests".to_owned()
+        } else {
+            format!("about {} s left", remaining.as_secs())
+        };
         let mut time = format!("{:.2} s", outcome.duration.as_secs_f64());
         if self.bar.is_none() {
             let _ = write!(time, ", {left}");
