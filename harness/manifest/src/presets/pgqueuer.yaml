@@ -13,9 +13,12 @@ postgres:
       due: execute_after <= now()
       claim: queue_manager_id
       # The versions without `attempts` take a job from its worker only if `retry_timer` is set.
+      # An insert wakes the workers, even if it has no rows. They would poll only after 30 s.
       expire: >-
+        with expired as (
         update pgqueuer set status = 'queued', queue_manager_id = null
-        where id = $1::bigint and status = 'picked' and to_jsonb(pgqueuer) ? 'attempts'
+        where id = $1::bigint and status = 'picked' and to_jsonb(pgqueuer) ? 'attempts')
+        insert into pgqueuer (entrypoint) select '' where false
       expire_on_exit: false
   bookkeeping: [pgqueuer_log, pgqueuer_statistics]
   signs: [pgqueuer]
