@@ -29,6 +29,7 @@ use crate::source::TracedCall;
 use crate::system::activity::longest_pause;
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
+use crate::system::inject::SLOWEST_POLL;
 use crate::system::inject::kill_if_slow_to_exit;
 use crate::system::timings::Part;
 
@@ -389,6 +390,8 @@ impl Client<'_> {
         if !(has_late_work && self.run.defers_late_work) || is_last {
             self.await_late_work(number, first).await;
             self.finish(pause).await?;
+        } else {
+            self.await_due_jobs(pause).await?;
         }
         let calls = deployment.calls().answered[first..].to_vec();
         if self.calls.is_empty() {
@@ -397,6 +400,23 @@ impl Client<'_> {
         }
         self.calls.push(calls);
         Ok(None)
+    }
+
+    /// Waits for the jobs that are late only because their worker polls slowly. One poll would
+    /// otherwise take the jobs of two messages, and their race would become the expected state.
+    async fn await_due_jobs(&self, pause: Duration) -> Result<(), RehearsalError> {
+        let deployment = self.deployment;
+        let longest = self.run.late.iter().map(|(_, late)| late.delay).max();
+        // The observed delay can be any part of the poll's interval.
+        let deadline = deployment.now() + longest.unwrap_or_default() + SLOWEST_POLL;
+        let is_due = |reason: &Reason| matches!(reason, Reason::Queue { visible: 1.., .. });
+        while deployment.now() < deadline && deployment.pending().await?.iter().any(is_due) {
+            deployment.pass(pause).await;
+            deployment
+                .watch(async |_, quiet| Ok(quiet >= pause))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Skips time until the late work of a message is done. Its calls begin at the index `first`.

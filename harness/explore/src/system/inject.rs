@@ -36,6 +36,8 @@ const STARTUP_HOLD: Duration = Duration::from_secs(3);
 
 /// How long a job may wait for a free worker's poll. `JobRunr` has the longest interval, of 15 seconds.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(17);
+/// The interval to assume for a poll that was never seen. apalis polls every 30 s.
+pub(crate) const SLOWEST_POLL: Duration = Duration::from_mins(1);
 
 /// By default, Kafka clients commit every five seconds, and send a heartbeat at least that often.
 const KAFKA_PERIOD: Duration = Duration::from_secs(6);
@@ -754,7 +756,7 @@ impl FaultPhase<'_> {
         timeout: Duration,
         is_done: impl Fn(Others) -> bool,
     ) -> Result<Others, RehearsalError> {
-        let deadline = self.deployment.now() + timeout;
+        let mut deadline = self.deployment.now() + timeout;
         let pause = self.pace.job_pause();
         loop {
             let has_lock_wait = self.deployment.rehearsal().has_lock_waits().await?;
@@ -765,6 +767,8 @@ impl FaultPhase<'_> {
             let others = match others {
                 Others::Silent if self.awaits_poll(since).await? => {
                     self.skip_toward_poll(hit).await;
+                    // The wait for a poll has its own limit, and the job needs its time afterwards.
+                    deadline = self.deployment.now() + timeout;
                     Others::Working
                 }
                 others => others,
@@ -788,6 +792,12 @@ impl FaultPhase<'_> {
             .deployment
             .routine()
             .longest_interval_below(MAX_POLL_INTERVAL);
+        // The idle run is too short to show a very slow poll, whose jobs then appear as late work.
+        let interval = if interval.is_zero() && self.has_late_work {
+            SLOWEST_POLL
+        } else {
+            interval
+        };
         if interval.is_zero() || self.deployment.now() - since > interval + BLOCKED {
             return Ok(false);
         }
