@@ -29,8 +29,7 @@ use crate::source::TracedCall;
 use crate::system::activity::longest_pause;
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
-use crate::system::inject::SLOWEST_POLL;
-use crate::system::inject::kill_if_slow_to_exit;
+use crate::system::inject::{SLOWEST_POLL, kill_if_slow_to_exit};
 use crate::system::timings::Part;
 
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.
