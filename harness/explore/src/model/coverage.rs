@@ -117,8 +117,11 @@ impl fmt::Display for Gap {
                 "no worker did anything for the messages; check that it gets them, or increase \
                  `limits.idle` and `limits.observe` if its work starts later",
             ),
-Self::NotAwaited => f.write_str("a delayed job, which recurs or is due only after `limits.horizon` (or `limits.idle`, \
-                 if time is not skipped)"),
+            Self::NotAwaited => f.write_str(
+                "a delayed job, which recurs or is due only \
+                 after `limits.horizon` (or `limits.idle`, \
+                 if time is not skipped)",
+            ),
             Self::NoEffect(role) => write!(
                 f,
                 "`{role}` consumed a message but left no observable effect"
@@ -146,8 +149,12 @@ Self::NotAwaited => f.write_str("a delayed job, which recurs or is due only afte
             Self::NotRepeatable(fault) => {
                 write!(f, "`{fault}`: it cannot be combined with `--times every`")
             }
-            Self::NotApplicable(fault @ FaultKind::PermanentError) => write!(f, "`{fault}`: no HTTP or mail call was made; by itself, `--fault {fault}` also fails inserts"),
-Self::NotApplicable(fault) => write!(
+            Self::NotApplicable(fault @ FaultKind::PermanentError) => write!(
+                f,
+                "`{fault}`: no HTTP or mail call was made; by itself, \
+                 `--fault {fault}` also fails inserts"
+            ),
+            Self::NotApplicable(fault) => write!(
                 f,
                 "`{fault}`: it applies to none of the calls that were made"
             ),

@@ -34,7 +34,7 @@ const FIRST_FAULT: FaultId = FaultId(1);
 /// How long the first instance waits before a write at startup, so that the other one overtakes it.
 const STARTUP_HOLD: Duration = Duration::from_secs(3);
 
-/// How long a job may wait for a free worker's poll. `JobRunr` has the longest interval, of 15 seconds.
+/// The longest interval of an observed call that still counts as a poll. `JobRunr` polls every 15 s.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(17);
 /// The interval to assume for a poll that was never seen. apalis polls every 30 s.
 pub(crate) const SLOWEST_POLL: Duration = Duration::from_mins(1);
