@@ -132,9 +132,8 @@ impl Database {
             "ALTER DATABASE {} SET idle_in_transaction_session_timeout = 0",
             quote_identifier(&self.name)
         );
-        self.template
-            .execute_admin("configure the rehearsal's database", statement)
-            .await
+        let result = self.pool.execute(sqlx::AssertSqlSafe(statement)).await;
+result.map(drop).map_err(|cause| self.template.error("configure the rehearsal's database", &cause))
     }
 
     /// Returns the state that this database's proxies share.

@@ -511,12 +511,25 @@ impl StateReader {
 
     /// Makes later snapshots count the use of sequences from their current values.
     pub(super) async fn reset_counters(&self) -> sqlx::Result<()> {
-        let mut connection = open_session(&self.options).await?;
-        let _ = self.advanced.set(Counters::read(&mut connection).await?);
-        connection.close().await
-    }
+        let mut session = self.take_session().await?;
+let _ = self.advanced.set(Counters::read(&mut session.connection).await?);
+*self.session() = Some(session);
+Ok(())
+}
 
-    fn session(&self) -> MutexGuard<'_, Option<Session>> {
+fn baseline(&self) -> &Baseline {
+self.own_baseline.get().unwrap_or(&self.baseline)
+}
+
+async fn take_session(&self) -> sqlx::Result<Session> {
+let idle = self.session().take();
+match idle {
+Some(session) => Ok(session),
+None => Session::open(&self.options, self.baseline()).await,
+}
+}
+
+fn session(&self) -> MutexGuard<'_, Option<Session>> {
         self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -531,13 +544,9 @@ impl StateReader {
     }
 
     async fn try_read(&self) -> sqlx::Result<Vec<Store>> {
-        let baseline = self.own_baseline.get().unwrap_or(&self.baseline);
-        let idle = self.session().take();
-        let mut session = match idle {
-            Some(session) => session,
-            None => Session::open(&self.options, baseline).await?,
-        };
-        let start = self.advanced.get().unwrap_or(&baseline.counters);
+        let baseline = self.baseline();
+let mut session = self.take_session().await?;
+let start = self.advanced.get().unwrap_or(&baseline.counters);
         let stores = session.snapshot(baseline, start).await?;
         *self.session() = Some(session);
         Ok(stores)
