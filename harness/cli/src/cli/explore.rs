@@ -301,6 +301,10 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
         "--resume".to_owned(),
         request.directory.display().to_string(),
     ];
+    // `--jobs 1` can be what keeps two deployments from sharing a file.
+    if let Some(jobs) = arguments.jobs {
+        args.extend(["--jobs".to_owned(), jobs.to_string()]);
+    }
     args.extend(arguments.system.to_args());
     command_line("explore", &args)
 }
