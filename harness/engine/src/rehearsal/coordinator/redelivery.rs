@@ -158,7 +158,7 @@ impl ExpireError {
             Self::NoVisibilityTimeout(queue) => format!(
                 "cannot redeliver {subject}: `{queue}` has no visibility timeout that the harness \
                  can expire early; pause the consumer until the system reclaims the message, or \
-                 set `expire` if the queue is a table"
+                 set `expire` if the queue is in a table or in Redis"
             ),
             Self::StillOwned => {
                 format!(
