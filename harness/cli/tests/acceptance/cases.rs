@@ -258,6 +258,7 @@ cases! {
     retry_waits_in_memory,
     streaq_polls_often,
     slow_cron_repairs,
+    slow_poll_beside_heartbeat,
     sweeper_repairs_late,
     heartbeat_outlives_crash,
     forked_ruby_worker,

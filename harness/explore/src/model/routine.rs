@@ -15,6 +15,10 @@ use rehearsal_engine::rehearsal::{AnsweredCall, SurveyedCall};
 const BLOCKING: Duration = Duration::from_millis(200);
 /// Allows for a busy machine when a call is expected at a certain time.
 const SLACK: Duration = Duration::from_secs(1);
+/// The longest interval of an observed call that still counts as a poll. `JobRunr` polls every 15 s.
+pub(crate) const MAX_POLL_INTERVAL: Duration = Duration::from_secs(17);
+/// The interval to assume for a poll that was never seen. apalis polls every 30 s.
+pub(crate) const SLOWEST_POLL: Duration = Duration::from_mins(1);
 
 /// An idle call with more distinct sets of values than this has values that vary by themselves.
 /// More than one set is allowed, because a worker can poll several queues with one statement.
@@ -135,6 +139,8 @@ struct RoleRoutine {
     /// carries work.
     idle_values: BTreeMap<Call, [Option<BTreeSet<u64>>; 2]>,
     periodic: BTreeMap<Call, Periodic>,
+    /// The polls that have not returned without work, because they have no timeout or a long one.
+    endless: BTreeSet<Call>,
     /// The idle calls that take a lock which a crash does not release.
     locks: BTreeSet<Call>,
     until_first_call: Duration,
@@ -173,7 +179,9 @@ impl Routine {
             let blocks = seen.longest_duration > BLOCKING;
             if seen.is_open && blocks {
                 // A poll without a timeout never gets a reply while there is no work.
-                replies.insert(ReplyKind::Empty);
+                if replies.insert(ReplyKind::Empty) {
+                    routine.endless.insert(Arc::clone(call));
+                }
             } else if replies.is_empty() {
                 continue;
             }
@@ -317,8 +325,19 @@ impl Routine {
         })
     }
 
-    /// Returns the longest interval of a call that does not wait for work, among those below `limit`.
-    pub(crate) fn longest_interval_below(&self, limit: Duration) -> Duration {
+    /// Returns how long a due job can wait for a poll, which is zero if it is taken at once. `work` has
+    /// the calls for one message, and `is_late` is whether some of them came after a long silence.
+    pub(crate) fn poll_interval(&self, work: &[AnsweredCall], is_late: bool) -> Duration {
+        // The idle run is too short to show a very slow poll, whose jobs then appear as late work.
+        let is_unseen_poll = |answered: &AnsweredCall| {
+            let routine = self.0.get(&answered.call.incarnation.role);
+            answered.received > 0
+                && !routine
+                    .is_some_and(|routine| routine.periodic.contains_key(&answered.call.normalized))
+        };
+        if is_late && work.iter().any(is_unseen_poll) {
+            return SLOWEST_POLL;
+        }
         let polls = self
             .0
             .values()
@@ -326,7 +345,7 @@ impl Routine {
             .filter(|poll| !poll.blocks);
         polls
             .map(|poll| poll.interval)
-            .filter(|interval| *interval < limit)
+            .filter(|interval| *interval < MAX_POLL_INTERVAL)
             .max()
             .unwrap_or_default()
     }
@@ -343,6 +362,13 @@ impl Routine {
                     periodic.blocks || periodic.interval <= max_interval || !is_upkeep(call);
             }
         }
+    }
+
+    /// Returns whether `call` is a poll that was never seen to return without work.
+    pub(crate) fn is_endless_poll(&self, role: &RoleName, call: &NormalizedCall) -> bool {
+        self.0
+            .get(role)
+            .is_some_and(|routine| routine.endless.contains(call))
     }
 
     /// Returns whether an idle process uses `call` to take a lock that a crash does not release.
@@ -495,6 +521,9 @@ mod tests {
         idle.set_open([&poll(50).call].into_iter(), at(1000));
         routine.learn(&"worker".into(), &idle, at(100), at(1000));
         assert!(routine.is_idle_reply(&poll(2000)) && !routine.has_timers());
+        let is_endless =
+            |routine: &Routine| routine.is_endless_poll(&"worker".into(), &poll(0).call.normalized);
+        assert!(is_endless(&routine) && !is_endless(&routine_of(&[poll(50), poll(550)])));
         assert!(routine.has_polled(&"worker".into(), &idle, at(900), at(1000)));
     }
 
@@ -573,5 +602,17 @@ mod tests {
                 is_awaited
             );
         }
+    }
+
+    #[test]
+    fn a_heartbeat_does_not_hide_a_slow_poll() {
+        let beating = routine_of(&[call("BEAT", 200), call("BEAT", 700)]);
+        let work = [receive(30_000)];
+        assert_eq!(beating.poll_interval(&work, true), SLOWEST_POLL);
+        assert!(beating.poll_interval(&work, false) < LIMIT);
+        assert!(
+            routine().poll_interval(&work, true) < LIMIT,
+            "the job has a delay"
+        );
     }
 }

@@ -24,12 +24,13 @@ use crate::model::error::ExploreError;
 use crate::model::mark::Mark;
 use crate::model::outcome::ReasonId;
 use crate::model::point::Load;
+use crate::model::routine::SLOWEST_POLL;
 use crate::observe::late::LateWork;
 use crate::source::TracedCall;
 use crate::system::activity::longest_pause;
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
-use crate::system::inject::{SLOWEST_POLL, kill_if_slow_to_exit};
+use crate::system::inject::kill_if_slow_to_exit;
 use crate::system::timings::Part;
 
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.
@@ -408,8 +409,8 @@ impl Client<'_> {
         let longest = self.run.late.iter().map(|(_, late)| late.delay).max();
         // The observed delay can be any part of the poll's interval.
         let deadline = deployment.now() + longest.unwrap_or_default() + SLOWEST_POLL;
-        let is_due = |reason: &Reason| matches!(reason, Reason::Queue { visible: 1.., .. });
-        while deployment.now() < deadline && deployment.pending().await?.iter().any(is_due) {
+
+        while deployment.now() < deadline && deployment.has_due_job().await? {
             deployment.pass(pause).await;
             deployment
                 .watch(async |_, quiet| Ok(quiet >= pause))

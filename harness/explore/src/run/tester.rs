@@ -404,10 +404,14 @@ impl Tester {
                 outcome.attempts = attempt;
                 // With one message, every run must make the same calls. But a poll without a timeout
                 // never gets its empty reply.
-                let is_empty_poll = test.site.crash_point().is_some_and(|point| {
-                    point.phase == Phase::Idle && point.reply == Some(ReplyKind::Empty)
+                let is_endless_poll = test.site.crash_point().is_some_and(|point| {
+                    point.phase == Phase::Idle
+                        && point.reply == Some(ReplyKind::Empty)
+                        && context
+                            .routine()
+                            .is_endless_poll(&point.process, &point.call)
                 });
-                if is_missed && !is_empty_poll && test.messages == 1 && test.then.is_none() {
+                if is_missed && !is_endless_poll && test.messages == 1 && test.then.is_none() {
                     outcome.mark = Mark::Inconclusive;
                 }
                 let mut equivalents = test.equivalents.iter().zip(&test.merged);

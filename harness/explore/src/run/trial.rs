@@ -391,6 +391,9 @@ impl<'a> Trial<'a> {
             slot,
             pace: self.workload.pace,
             has_late_work: self.workload.has_late_work(),
+            poll_interval: deployment
+                .routine()
+                .poll_interval(&self.workload.runs[0].calls, self.workload.has_late_work()),
             rival_lag: Cell::new(None),
         };
         deployment.set_up().await?;

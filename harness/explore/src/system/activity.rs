@@ -264,6 +264,29 @@ impl Activity<'_> {
         })
     }
 
+    /// Returns whether a call to a database, other than `held`, is waiting for its reply.
+    pub(crate) fn has_open_statement(&self, held: CallId) -> bool {
+        self.calls.open.iter().any(|call| {
+            call.id != held
+                && self
+                    .manifest
+                    .protocol_of(&call.normalized.dependency)
+                    .is_database()
+        })
+    }
+
+    /// Returns whether the process `held` was running a job at `since`, and no other job has been
+    /// delivered to its role.
+    pub(crate) fn has_only_job(&self, held: &Incarnation, since: Instant) -> bool {
+        let has_rival = self.calls.answered.iter().any(|answered| {
+            let caller = &answered.call.incarnation;
+            answered.received > 0
+                && caller.role == held.role
+                && (caller != held || answered.answered > since)
+        });
+        self.has_received(held, since) && !has_rival
+    }
+
     /// Returns whether an actor has done more than receive a message since `since`, or is trying to.
     pub(crate) fn has_other_actor_run(&self, held: CallId, since: Instant) -> bool {
         self.work_after(since)
@@ -709,5 +732,18 @@ mod tests {
             assert_eq!(others, Others::Silent);
             assert!(!activity.has_other_actor_run(held.id, at(100)));
         });
+    }
+
+    #[test]
+    fn a_request_is_not_a_rival_of_a_held_job() {
+        let is_alone = |later: &[_]| {
+            ask(&started(later), 900, |activity| {
+                activity.has_only_job(&worker(1, 1), at(300))
+            })
+        };
+        assert!(is_alone(&[receive(200), by(relay(), call("INSERT", 400))]));
+        assert!(!is_alone(&[receive(200), by(worker(2, 1), receive(400))]));
+        assert!(!is_alone(&[receive(200), receive(400)]));
+        assert!(!is_alone(&[]), "the held call is not part of a job");
     }
 }

@@ -605,6 +605,14 @@ impl Deployment {
         Ok(reasons)
     }
 
+    /// Returns whether a job is waiting for a worker to take it.
+    pub(crate) async fn has_due_job(&self) -> Result<bool, RehearsalError> {
+        let pending = self.pending().await?;
+        Ok(pending
+            .iter()
+            .any(|reason| matches!(reason, Reason::Queue { visible: 1.., .. })))
+    }
+
     /// Waits until `check` returns `true`. It is called whenever the processes follow their routine,
     /// with the work that is still pending and the time since the last activity.
     ///

@@ -23,7 +23,7 @@ use crate::judge::finish::{
 use crate::judge::horizon::horizon;
 use crate::model::fault_kind::FaultKind;
 use crate::model::point::{BadField, CrashPoint, Phase, Site, TestCase};
-use crate::model::routine::Routine;
+use crate::model::routine::{MAX_POLL_INTERVAL, Routine};
 use crate::system::activity::{BLOCKED, Others};
 use crate::system::clock::{sleep, wait_until};
 use crate::system::deployment::{Deployment, message};
@@ -34,10 +34,9 @@ const FIRST_FAULT: FaultId = FaultId(1);
 /// How long the first instance waits before a write at startup, so that the other one overtakes it.
 const STARTUP_HOLD: Duration = Duration::from_secs(3);
 
-/// The longest interval of an observed call that still counts as a poll. `JobRunr` polls every 15 s.
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(17);
-/// The interval to assume for a poll that was never seen. apalis polls every 30 s.
-pub(crate) const SLOWEST_POLL: Duration = Duration::from_mins(1);
+/// A hold lasts for several of a job's pauses. From this length on, they come from a timer, such as
+/// that of a slow poll, and are worth the CPU time that skipping takes.
+const MIN_SKIPPED_PAUSE: Duration = Duration::from_millis(1500);
 
 /// By default, Kafka clients commit every five seconds, and send a heartbeat at least that often.
 const KAFKA_PERIOD: Duration = Duration::from_secs(6);
@@ -48,6 +47,8 @@ pub(crate) struct FaultPhase<'a> {
     pub(crate) slot: &'a Slot,
     pub(crate) pace: Pace,
     pub(crate) has_late_work: bool,
+    /// See [`Routine::poll_interval`].
+    pub(crate) poll_interval: Duration,
     /// Set if the second message of a race was submitted before the hold: how long after the first.
     pub(crate) rival_lag: Cell<Option<Duration>>,
 }
@@ -718,9 +719,7 @@ impl FaultPhase<'_> {
                 self.wait_for_others(hit, self.deployment.now(), limits.idle, is_done)
                     .await?;
             }
-            let has_run = deployment.activity(|activity| activity.has_other_actor_run(hit.call, hit.at))
-                // The lock also keeps out a worker that waits for it in its poll.
-                || rehearsal.has_lock_waits().await?;
+            let has_run = self.has_met_rival(test, hit).await?;
             let mut is_late = has_timed_out(hit);
             rehearsal.disarm(fault);
             if let Some(hit) = second_hit() {
@@ -748,6 +747,24 @@ impl FaultPhase<'_> {
         ))
     }
 
+    /// Returns whether the other actor of a race has run, or has tried to, while `hit` was held.
+    async fn has_met_rival(&self, test: &TestCase, hit: &Hit) -> Result<bool, RehearsalError> {
+        let deployment = self.deployment;
+        // The lock also keeps out a worker that waits for it in its poll.
+        if deployment.rehearsal().has_lock_waits().await? {
+            return Ok(true);
+        }
+        let process = &deployment.manifest().processes[&hit.incarnation.role];
+        // The request that has enqueued the second job must not pass for that job.
+        let lacks_second_job = test.against.is_none()
+            && !process.is_singleton
+            && deployment.activity(|activity| activity.has_only_job(&hit.incarnation, hit.at));
+        if lacks_second_job && deployment.has_due_job().await? {
+            return Ok(false);
+        }
+        Ok(deployment.activity(|activity| activity.has_other_actor_run(hit.call, hit.at)))
+    }
+
     /// Waits up to `timeout` until `is_done` accepts what the other actors have done after `since`.
     async fn wait_for_others(
         &self,
@@ -759,7 +776,11 @@ impl FaultPhase<'_> {
         let mut deadline = self.deployment.now() + timeout;
         let pause = self.pace.job_pause();
         loop {
-            let has_lock_wait = self.deployment.rehearsal().has_lock_waits().await?;
+            // The question costs the database a scan of its lock table.
+            let has_lock_wait = self
+                .deployment
+                .activity(|activity| activity.has_open_statement(hit.call))
+                && self.deployment.rehearsal().has_lock_waits().await?;
             let held = (&hit.incarnation, hit.call);
             let others = self
                 .deployment
@@ -776,8 +797,28 @@ impl FaultPhase<'_> {
             if is_done(others) || self.deployment.now() >= deadline {
                 return Ok(others);
             }
-            sleep(TICK).await;
+            self.tick(hit).await;
         }
+    }
+
+    /// Lets a moment pass while `hit` is held.
+    async fn tick(&self, hit: &Hit) {
+        let pause = self.pace.job_pause();
+        if pause < MIN_SKIPPED_PAUSE {
+            return sleep(TICK).await;
+        }
+        self.deployment.rehearsal().timekeeper().abandon(hit.call);
+        // This lengthens the hold by at most a tenth.
+        self.deployment.pass(pause / 10).await;
+    }
+
+    /// Returns whether `condition` became true within `timeout`, while `hit` is held.
+    async fn hold_until(&self, hit: &Hit, timeout: Duration, condition: impl Fn() -> bool) -> bool {
+        let deadline = self.deployment.now() + timeout;
+        while !condition() && self.deployment.now() < deadline {
+            self.tick(hit).await;
+        }
+        condition()
     }
 
     /// Skips a little time although `hit` is held. It is less than a job's pause, so that no job can seem finished.
@@ -788,23 +829,11 @@ impl FaultPhase<'_> {
 
     /// Returns whether a job is in its queue, and a poll after `since` may still take it.
     async fn awaits_poll(&self, since: Instant) -> Result<bool, RehearsalError> {
-        let interval = self
-            .deployment
-            .routine()
-            .longest_interval_below(MAX_POLL_INTERVAL);
-        // The idle run is too short to show a very slow poll, whose jobs then appear as late work.
-        let interval = if interval.is_zero() && self.has_late_work {
-            SLOWEST_POLL
-        } else {
-            interval
-        };
+        let interval = self.poll_interval;
         if interval.is_zero() || self.deployment.now() - since > interval + BLOCKED {
             return Ok(false);
         }
-        let pending = self.deployment.pending().await?;
-        Ok(pending
-            .iter()
-            .any(|reason| matches!(reason, Reason::Queue { visible: 1.., .. })))
+        self.deployment.has_due_job().await
     }
 
     /// Waits until the caller stops retrying: it exits, settles or receives a message, or falls
@@ -841,7 +870,8 @@ impl FaultPhase<'_> {
         if test.messages > 1 {
             self.submit(2, test.messages).await?;
             if wait_until(limits.observe, || self.has_taken_over(held, since)).await {
-                wait_until(limits.idle, || self.are_others_done(held, since)).await;
+                self.hold_until(hit, limits.idle, || self.are_others_done(held, since))
+                    .await;
             }
             since = self.deployment.now();
         }
@@ -865,7 +895,10 @@ impl FaultPhase<'_> {
             self.skip_to_takeover(hit, since, MAX_POLL_INTERVAL).await;
         }
         let has_taken_over = || self.has_taken_over(held, since);
-        if !wait_until(self.pace.job_pause(), has_taken_over).await {
+        if !self
+            .hold_until(hit, self.pace.job_pause(), has_taken_over)
+            .await
+        {
             self.slot.release();
             // A worker that prefetches can take its own job again. Its next poll then waits behind
             // those of the other instances.
@@ -884,9 +917,10 @@ impl FaultPhase<'_> {
         while has_expired && !has_taken_over() && self.awaits_poll(since).await? {
             self.skip_toward_poll(hit).await;
         }
-        let has_taken_over = wait_until(timeout, has_taken_over).await;
+        let has_taken_over = self.hold_until(hit, timeout, has_taken_over).await;
         if has_taken_over {
-            wait_until(limits.idle, || self.are_others_done(held, since)).await;
+            self.hold_until(hit, limits.idle, || self.are_others_done(held, since))
+                .await;
             if is_paused {
                 self.wait_for_second_takeover(hit).await?;
             }

@@ -133,7 +133,10 @@ impl Database {
             quote_identifier(&self.name)
         );
         let result = self.pool.execute(sqlx::AssertSqlSafe(statement)).await;
-result.map(drop).map_err(|cause| self.template.error("configure the rehearsal's database", &cause))
+        result.map(drop).map_err(|cause| {
+            self.template
+                .error("configure the rehearsal's database", &cause)
+        })
     }
 
     /// Returns the state that this database's proxies share.

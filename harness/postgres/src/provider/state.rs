@@ -512,24 +512,26 @@ impl StateReader {
     /// Makes later snapshots count the use of sequences from their current values.
     pub(super) async fn reset_counters(&self) -> sqlx::Result<()> {
         let mut session = self.take_session().await?;
-let _ = self.advanced.set(Counters::read(&mut session.connection).await?);
-*self.session() = Some(session);
-Ok(())
-}
+        let _ = self
+            .advanced
+            .set(Counters::read(&mut session.connection).await?);
+        *self.session() = Some(session);
+        Ok(())
+    }
 
-fn baseline(&self) -> &Baseline {
-self.own_baseline.get().unwrap_or(&self.baseline)
-}
+    fn baseline(&self) -> &Baseline {
+        self.own_baseline.get().unwrap_or(&self.baseline)
+    }
 
-async fn take_session(&self) -> sqlx::Result<Session> {
-let idle = self.session().take();
-match idle {
-Some(session) => Ok(session),
-None => Session::open(&self.options, self.baseline()).await,
-}
-}
+    async fn take_session(&self) -> sqlx::Result<Session> {
+        let idle = self.session().take();
+        match idle {
+            Some(session) => Ok(session),
+            None => Session::open(&self.options, self.baseline()).await,
+        }
+    }
 
-fn session(&self) -> MutexGuard<'_, Option<Session>> {
+    fn session(&self) -> MutexGuard<'_, Option<Session>> {
         self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -545,8 +547,8 @@ fn session(&self) -> MutexGuard<'_, Option<Session>> {
 
     async fn try_read(&self) -> sqlx::Result<Vec<Store>> {
         let baseline = self.baseline();
-let mut session = self.take_session().await?;
-let start = self.advanced.get().unwrap_or(&baseline.counters);
+        let mut session = self.take_session().await?;
+        let start = self.advanced.get().unwrap_or(&baseline.counters);
         let stores = session.snapshot(baseline, start).await?;
         *self.session() = Some(session);
         Ok(stores)
