@@ -23,8 +23,8 @@ impl Candidate {
         let (Ok(own), Ok(theirs)) = (&self.effects, &other.effects) else {
             return false;
         };
-        self.job() == other.job()
-            && (own == theirs || self.is_request && !other.is_request && own.is_superset(theirs))
+        let includes_its_job = self.is_request && !other.is_request && own.is_superset(theirs);
+        self.job() == other.job() && (own == theirs || includes_its_job)
     }
 }
 

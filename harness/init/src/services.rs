@@ -528,10 +528,8 @@ fn role(compose: &Compose, name: &str) -> Role {
     let only_migrates = command
         .iter()
         .any(|argument| ONE_SHOT_COMMANDS.split(' ').any(|word| word == argument));
-    if is_awaited
-        || (service.ports.is_empty()
-            && ((may_exit && has_word(name, ONE_SHOT_NAMES)) || only_migrates))
-    {
+    let runs_once = only_migrates || (may_exit && has_word(name, ONE_SHOT_NAMES));
+    if is_awaited || (runs_once && service.ports.is_empty()) {
         return Role::Preparation;
     }
     if is_worker {

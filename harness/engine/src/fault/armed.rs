@@ -142,15 +142,22 @@ impl Faults {
             indexes.any(|index| (index + 1) % (count.max(1) as usize) == 0)
         };
         let found = self.outages().find(|(armed, calls)| {
-            armed.is_active()
-                && calls.matches_route(caller, &call.dependency)
-                && calls
-                    .call_pattern
-                    .as_ref()
-                    .is_none_or(|only| request.matches_filter(only))
-                && (armed.fault.effect != Effect::ReadOnly || request.needs_write_access())
-                && (armed.targets.is_empty()
-                    || messages.iter().any(|one| armed.targets_message(one)))
+            if !armed.is_active() || !calls.matches_route(caller, &call.dependency) {
+                return false;
+            }
+            let selects_call = calls
+                .call_pattern
+                .as_ref()
+                .is_none_or(|only| request.matches_filter(only));
+            let is_allowed_read =
+                armed.fault.effect == Effect::ReadOnly && !request.needs_write_access();
+            let selects_message = armed.targets.is_empty()
+                || messages
+                    .iter()
+                    .any(|message| armed.targets_message(message));
+            selects_call
+                && !is_allowed_read
+                && selects_message
                 && calls.one_in.is_none_or(is_one_in)
         });
         found.map(|(armed, _)| armed)

@@ -431,13 +431,14 @@ impl Workload {
                 .any(|difference| difference.kind == kind)
         };
         let is_certain = self.orders.len() == 1 && comparison.is_plainly_wrong();
-        !comparison.differences.is_empty()
-            && !matches!(self.refined.get(), Some(Ok(_)))
-            && !comparison.is_untouched
-            && !is_certain
-            && (self.load.messages > 1
-                || has(DifferenceKind::Changed)
-                || has(DifferenceKind::Missing) && has(DifferenceKind::Unexpected))
+        let is_refined = matches!(self.refined.get(), Some(Ok(_)));
+        if comparison.differences.is_empty() || comparison.is_untouched || is_refined || is_certain
+        {
+            return false;
+        }
+        // A record with a varying value can appear as one that is missing and one that is unexpected.
+        let is_replaced = has(DifferenceKind::Missing) && has(DifferenceKind::Unexpected);
+        self.load.messages > 1 || has(DifferenceKind::Changed) || is_replaced
     }
 
     /// Runs further controls, unless another test has already done so. Their results then apply to

@@ -256,21 +256,23 @@ pub(crate) fn can_meet(one: Option<&String>, other: Option<&String>) -> bool {
 /// Removes the flows of the kinds that differ from an earlier kind only in their content, and cause
 /// the same calls. Returns their names.
 pub(crate) fn merge_kinds(manifest: &Manifest, flows: &mut Vec<Flow>) -> Vec<String> {
-    let has_content = |flow: &Flow| {
-        let kind = flow
-            .kind
-            .as_ref()
-            .map(|name| &manifest.messages.kinds[name]);
-        kind.is_some_and(|kind| kind.submit.is_none() && kind.content.is_some())
-// Without a name, equal calls could come from different jobs.
-|| flow.kind.as_deref().is_some_and(is_sample) && flow.jobs().next().is_some()
+    let may_merge = |flow: &Flow| {
+        let Some(name) = &flow.kind else {
+            return false;
+        };
+        let kind = &manifest.messages.kinds[name];
+        let only_sets_content = kind.submit.is_none() && kind.content.is_some();
+        // Without a name, equal calls could come from different jobs.
+        let is_named_sample = is_sample(name) && flow.jobs().next().is_some();
+        only_sets_content || is_named_sample
     };
-    let (mut kept, mut merged): (Vec<Flow>, Vec<String>) = Default::default();
+    let mut kept: Vec<Flow> = Vec::new();
+    let mut merged = Vec::new();
     for flow in flows.drain(..) {
-        if has_content(&flow)
+        if may_merge(&flow)
             && kept
                 .iter()
-                .any(|earlier| has_content(earlier) && earlier.calls == flow.calls)
+                .any(|earlier| may_merge(earlier) && earlier.calls == flow.calls)
         {
             merged.extend(flow.kind);
         } else {
@@ -574,14 +576,9 @@ impl Planner<'_> {
                 }),
                 None => tests.extend(self.at_calls(role, trace, traces.has_files)),
             }
-            let idle = idle.iter().filter(|point| {
-                point.process == *role
-                    && (self.scope.request.thorough || fault == FaultKind::Kill)
-                    && (fault.stops_process()
-                        || point.phase == Phase::Idle
-                            && fault.can_follow()
-                            && self.fits(point, true))
-            });
+            let idle = idle
+                .iter()
+                .filter(|point| point.process == *role && self.tests_without_work(point));
             tests.extend(idle.map(|point| self.at_call(&[point])));
         }
         if fault == FaultKind::BadMessage {
@@ -605,6 +602,17 @@ impl Planner<'_> {
         }
         gaps.extend(reasons);
         tests
+    }
+
+    /// Returns whether the fault is tested at one of the [`idle_points`].
+    fn tests_without_work(&self, point: &CrashPoint) -> bool {
+        if !self.scope.request.thorough {
+            return self.fault == FaultKind::Kill;
+        }
+        if self.fault.stops_process() {
+            return true;
+        }
+        point.phase == Phase::Idle && self.fault.can_follow() && self.fits(point, true)
     }
 
     /// Returns the tests in which an actor of `flow` is held while each kind of message runs. If no

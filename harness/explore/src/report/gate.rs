@@ -89,11 +89,11 @@ impl GatedRun<'_> {
     /// Returns whether the options of the run ask for the tests of `trigger` in `process`.
     fn selects(&self, process: &str, trigger: Trigger) -> bool {
         let mut faults = std::iter::once(trigger.fault).chain(trigger.then);
-        faults.all(|fault| self.faults.contains(&fault))
-            && trigger.every == self.every
-            && (trigger.then.is_none() || self.plan.pairs > 0)
-            && (self.processes.is_empty()
-                || self.processes.iter().any(|role| role.as_str() == process))
+        let has_faults = faults.all(|fault| self.faults.contains(&fault));
+        let lacks_pairs = trigger.then.is_some() && self.plan.pairs == 0;
+        let has_process =
+            self.processes.is_empty() || self.processes.iter().any(|role| role.as_str() == process);
+        has_faults && has_process && !lacks_pairs && trigger.every == self.every
     }
 
     /// Returns whether the run would have found damage that `trigger` causes in `process`. A shard

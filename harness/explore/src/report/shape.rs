@@ -12,6 +12,16 @@ use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, Outcome, ReasonId};
 use crate::plan::race::{is_proven, last_read, pattern};
 
+/// The reasons that show a shape by themselves. The call that got the fault is then to blame.
+const EVIDENT_SHAPES: [(ReasonId, Shape); 3] = [
+    (ReasonId::NoTimeout, Shape::NoTimeout),
+    (ReasonId::BlockedQueue, Shape::BlockedQueue),
+    (ReasonId::Deadlock, Shape::Deadlock),
+];
+
+/// A shape, and the call that is to blame.
+type Cause<'a> = (Shape, &'a FlowCall);
+
 /// Who can remove a finding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
@@ -47,8 +57,7 @@ impl Owner {
 /// The explanation of one window.
 #[derive(Clone, Debug)]
 pub(crate) struct Diagnosis<'a> {
-    /// The shape, and the call that is to blame.
-    pub(crate) cause: Option<(Shape, &'a FlowCall)>,
+    pub(crate) cause: Option<Cause<'a>>,
     pub(crate) owner: Owner,
 }
 
@@ -96,11 +105,10 @@ fn is_next_call(flow: &Flow, delivery: &FlowCall, target: &FlowCall) -> bool {
         .libraries
         .iter()
         .any(|library| library.dependency == target.call.dependency);
-    target == delivery
-        || delivery.kind == CallKind::Receive
-            && next == Some(target)
-            && has_library
-            && target.call.dependency == delivery.call.dependency
+    let is_to_broker = has_library && target.call.dependency == delivery.call.dependency;
+    let records_delivery =
+        delivery.kind == CallKind::Receive && next == Some(target) && is_to_broker;
+    target == delivery || records_delivery
 }
 
 fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> {
@@ -212,41 +220,40 @@ impl<'a, 'w> Suspects<'a, 'w> {
         })
     }
 
-    fn cause(&self) -> Option<(Shape, &'a FlowCall)> {
+    /// Returns the call that got the fault.
+    fn target(&self) -> Option<&'a FlowCall> {
+        self.flow.target(&self.window.example().test)
+    }
+
+    fn has_reason(&self, id: ReasonId) -> bool {
+        self.window
+            .example()
+            .reasons
+            .iter()
+            .any(|reason| reason.id == id)
+    }
+
+    /// The first rule that applies decides, even if it then finds no call to blame.
+    fn cause(&self) -> Option<Cause<'a>> {
         let example = self.window.example();
-        let difference = self.window.difference();
-        let has_reason = |id| example.reasons.iter().any(|reason| reason.id == id);
-        if has_reason(ReasonId::NoTimeout) {
-            return Some((Shape::NoTimeout, self.flow.target(&example.test)?));
+        let is_duplicate = self.window.key.kind == Mark::Duplicated;
+        if let Some((_, shape)) = EVIDENT_SHAPES.iter().find(|(id, _)| self.has_reason(*id)) {
+            return Some((*shape, self.target()?));
         }
-        if has_reason(ReasonId::BlockedQueue) {
-            return Some((Shape::BlockedQueue, self.flow.target(&example.test)?));
-        }
-        if has_reason(ReasonId::Deadlock) {
-            return Some((Shape::Deadlock, self.flow.target(&example.test)?));
-        }
-        if example.test.awaits_acknowledgment && self.window.key.kind != Mark::Duplicated {
+        if example.test.awaits_acknowledgment && !is_duplicate {
             let mut effects = self.rest.iter().chain(&self.done).copied();
-            return Some((
-                Shape::AcknowledgedTooEarly,
-                effects.find(|call| call.kind == CallKind::Acknowledge)?,
-            ));
+            let acknowledgment = effects.find(|call| call.kind == CallKind::Acknowledge)?;
+            return Some((Shape::AcknowledgedTooEarly, acknowledgment));
         }
         if example.test.fault == FaultKind::Race {
-            let point = example.test.site.crash_point()?;
-            if has_reason(ReasonId::UniqueViolation) {
-                return Some((Shape::CheckThenAct, last_read(self.flow, point)?));
-            }
-            let held = self.flow.target(&example.test)?;
-            return pattern(self.flow, point, difference?)
-                .filter(|cause| is_proven(*cause, held, &example.sequence));
+            return self.cause_of_race();
         }
         // A retry cannot save such a job, so the advice of the other shapes does not apply.
-        if example.test.fault.dooms_job() && self.window.key.kind != Mark::Duplicated {
+        if example.test.fault.dooms_job() && !is_duplicate {
             return None;
         }
         // If the job is stuck, a count that is too high is a symptom, such as that of its attempts.
-        if self.window.key.kind == Mark::Duplicated && example.mark != Mark::Stuck {
+        if is_duplicate && example.mark != Mark::Stuck {
             return Some((Shape::NotIdempotent, self.repeated_write()?));
         }
         // Any other damage from two deliveries at once has too many possible causes.
@@ -254,33 +261,52 @@ impl<'a, 'w> Suspects<'a, 'w> {
             return None;
         }
         if let Some(claim) = self.claim() {
-            // If the error has ended a job that its broker no longer has, no attempt could take over.
-            let is_gone = self
-                .removal()
-                .is_some_and(|call| !self.flow.databases.contains(&call.call.dependency));
-            if claim.kind == CallKind::Write
-                && is_gone
-                && example.test.fault.fails_call()
-                && !self.is_retried()
-            {
-                return Some((Shape::ErrorNotRetried, self.flow.target(&example.test)?));
-            }
-            return Some((Shape::ClaimNotReleased, claim));
+            return self.cause_of_kept_claim(claim);
         }
         if example.mark == Mark::Stuck {
             return None;
         }
-        // A column that a job never got to fill looks wrong, but it is lost with the rest.
-        let has_not_begun = example.mark == Mark::Lost
-            && self
-                .done
-                .last()
-                .is_some_and(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge);
-        if self.window.key.kind == Mark::Lost || difference.is_none() || has_not_begun {
-            return self.cause_of_loss();
+        match self.window.difference() {
+            Some(difference) if !self.is_loss() => self.cause_of_wrong_value(difference),
+            _ => self.cause_of_loss(),
         }
+    }
+
+    fn is_loss(&self) -> bool {
+        // A column that a job never got to fill looks wrong, but it is lost with the rest.
+        let has_not_begun = self
+            .done
+            .last()
+            .is_some_and(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge);
+        self.window.key.kind == Mark::Lost
+            || (has_not_begun && self.window.example().mark == Mark::Lost)
+    }
+
+    fn cause_of_race(&self) -> Option<Cause<'a>> {
+        let example = self.window.example();
+        let point = example.test.site.crash_point()?;
+        if self.has_reason(ReasonId::UniqueViolation) {
+            return Some((Shape::CheckThenAct, last_read(self.flow, point)?));
+        }
+        let held = self.target()?;
+        pattern(self.flow, point, self.window.difference()?)
+            .filter(|cause| is_proven(*cause, held, &example.sequence))
+    }
+
+    fn cause_of_kept_claim(&self, claim: &'a FlowCall) -> Option<Cause<'a>> {
+        // If the error has ended a job that its broker no longer has, no attempt could take over.
+        let is_gone = self
+            .removal()
+            .is_some_and(|call| !self.flow.databases.contains(&call.call.dependency));
+        let has_failed = self.window.example().test.fault.fails_call() && !self.is_retried();
+        if claim.kind == CallKind::Write && is_gone && has_failed {
+            return Some((Shape::ErrorNotRetried, self.target()?));
+        }
+        Some((Shape::ClaimNotReleased, claim))
+    }
+
+    fn cause_of_wrong_value(&self, difference: &Difference) -> Option<Cause<'a>> {
         let opening = *self.done.last()?;
-        let difference = difference?;
         if difference.kind != DifferenceKind::MissingExpiry
             && opening.writes(difference)
             && self.is_repeated(opening)
@@ -379,7 +405,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .any(|call| call.kind == CallKind::Write && !self.flow.is_library_call(call))
     }
 
-    fn cause_of_loss(&self) -> Option<(Shape, &'a FlowCall)> {
+    fn cause_of_loss(&self) -> Option<Cause<'a>> {
         let is_retried = self.is_retried();
         if let Some(removal) = self.removal().filter(|_| !is_retried) {
             let is_row = self.flow.databases.contains(&removal.call.dependency);
@@ -420,7 +446,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             && !is_retried
             && !(is_polling && opening.is_some())
         {
-            let target = self.flow.target(&self.window.example().test)?;
+            let target = self.target()?;
             // A caller that awaits no reply, as after a publish without confirms, sees no error.
             return target
                 .is_awaited
@@ -448,7 +474,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             done.rfind(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge)?;
         // A library can pop a message first, and only then record it as in flight. The window
         // then closes with its next call.
-        let target = self.flow.target(&self.window.example().test);
+        let target = self.target();
         let mut acknowledgements = self
             .rest
             .iter()

@@ -206,12 +206,10 @@ fn is_run_loop(call: &Attributed<'_>, all: &[&Attributed<'_>], files: &Files) ->
         .collect::<HashSet<_>>()
         .len();
     let is_under_most = (inner + direct().count()) * 2 > all.len();
-    receives_and_settles
-        || is_under_most
-            && (inner > 0
-                || different > 1
-                    && direct().any(|traced| !traced.is_work)
-                    && direct().any(|traced| traced.receives))
+    let polls_and_works = different > 1
+        && direct().any(|traced| !traced.is_work)
+        && direct().any(|traced| traced.receives);
+    receives_and_settles || (is_under_most && (inner > 0 || polls_and_works))
 }
 
 /// Returns the innermost frame, unless it is a helper through which different lines make different

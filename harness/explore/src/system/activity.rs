@@ -192,16 +192,17 @@ impl Activity<'_> {
         let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else {
             return false;
         };
+        // Extending a lease does not count: it is part of the retry loop (`extend-then-drop`).
+        let moves_on = |answered: &AnsweredCall| {
+            // Spring Kafka fetches a record again for each of its attempts.
+            let has_next = answered.received > 0 && answered.partition.is_none();
+            let is_retry = failing.is_some_and(|call| call.covers(&answered.call.normalized));
+            answered.call.incarnation == *caller && !is_retry && (has_next || answered.settled > 0)
+        };
         attempts.len() > MAX_RETRIES
             || self.now - *last > self.manifest.limits.observe
             || !self.calls.running.contains_key(caller)
-            // Extending a lease does not count: it is part of the retry loop (`extend-then-drop`).
-            || self.calls.after(*first).any(|answered| {
-                // Spring Kafka fetches a record again for each of its attempts.
-            let has_next = answered.received > 0 && answered.partition.is_none();
-            (has_next || answered.settled > 0) && answered.call.incarnation == *caller
-                    && !failing.is_some_and(|call| call.covers(&answered.call.normalized))
-            })
+            || self.calls.after(*first).any(moves_on)
     }
 
     /// Returns whether `process` has settled a message since it received the one that it had at `held`.
@@ -413,12 +414,17 @@ impl Activity<'_> {
             return self.now - call.began > BLOCKED;
         }
         let quiet = self.now - last.answered;
-        self.calls.running.get(other).is_none_or(|own| {
-            quiet > pause
-                && self.routine.has_polled(&other.role, own, last.answered, self.now)
-                // A worker may drop a duplicate without settling it, so this wait is limited.
-                && (!self.calls.holds_message(other) || other == held && last.settled > 0 || quiet > self.manifest.limits.observe)
-        })
+        let Some(own) = self.calls.running.get(other) else {
+            return true;
+        };
+        // The held process always has the message of its held job.
+        let has_settled = !self.calls.holds_message(other) || (other == held && last.settled > 0);
+        // A worker may drop a duplicate without settling it, so this wait is limited.
+        let has_dropped = quiet > self.manifest.limits.observe;
+        let has_polled = self
+            .routine
+            .has_polled(&other.role, own, last.answered, self.now);
+        quiet > pause && has_polled && (has_settled || has_dropped)
     }
 }
 

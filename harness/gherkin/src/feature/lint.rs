@@ -188,12 +188,15 @@ impl Lint<'_> {
             let line = text.lines_from(number).next().unwrap_or_default();
             let word = line.split_whitespace().next().unwrap_or_default();
             let keyword = KEYWORDS.iter().find(|keyword| {
-                let is_shouted = word.chars().all(char::is_uppercase);
-                strsim::damerau_levenshtein(keyword, word) == 1 && word.len() >= 4
-                    || keyword.eq_ignore_ascii_case(word) && is_shouted
-                    || word
-                        .split_once(':')
-                        .is_some_and(|(prefix, _)| keyword.eq_ignore_ascii_case(prefix))
+                // Many ordinary short words are one edit away from a keyword, as "Any" is from "And".
+                let is_misspelled =
+                    word.len() >= 4 && strsim::damerau_levenshtein(keyword, word) == 1;
+                let is_shouted =
+                    keyword.eq_ignore_ascii_case(word) && word.chars().all(char::is_uppercase);
+                let has_colon = word
+                    .split_once(':')
+                    .is_some_and(|(prefix, _)| keyword.eq_ignore_ascii_case(prefix));
+                is_misspelled || is_shouted || has_colon
             });
             if let Some(keyword) = keyword {
                 self.add(

@@ -52,19 +52,27 @@ pub(super) fn consumers(
     }
     for recorded in runs.iter().flat_map(|run| &run.calls) {
         let dependency = &recorded.call.dependency;
-        if let Some(role) = ObservedRun::role(recorded)
+        let Some(role) = ObservedRun::role(recorded) else {
+            continue;
+        };
+        let Some(process) = manifest.processes.get(role) else {
+            continue;
+        };
+        let has_preset = manifest
+            .dependencies
+            .get(dependency)
+            .is_some_and(|declared| declared.preset.is_some());
+        // Without messages, nothing is delivered. A process that uses the broker and serves no
+        // requests is then the best guess.
+        let is_best_guess = !manifest.messages.can_be_submitted()
+            && !process.listens
             && manifest
                 .processes
-                .get(role)
-                .is_some_and(|process| process.consumes.is_empty())
-            && manifest
-                .dependencies
-                .get(dependency)
-                .is_some_and(|declared| declared.preset.is_some())
-            // Without messages, nothing is delivered. A process that uses the broker and serves no requests is
-            // then the best guess.
-            && (is_delivery(manifest, recorded) || !manifest.messages.can_be_submitted() && !manifest.processes[role].listens
-                && manifest.processes.values().all(|process| process.consumes.is_empty()))
+                .values()
+                .all(|other| other.consumes.is_empty());
+        if process.consumes.is_empty()
+            && has_preset
+            && (is_best_guess || is_delivery(manifest, recorded))
         {
             let queues = consumers.entry(role.clone()).or_default();
             queues.retain(|queue| !queue.starts_with(&format!("{dependency}/")));

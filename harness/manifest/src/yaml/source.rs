@@ -120,9 +120,9 @@ impl<'t> Source<'t> {
                 let key = key.unwrap_or_default().trim_matches(['"', '\'']);
                 // A lowercase key is more likely the name of a process or a stage.
                 let is_variable = key.contains(|letter: char| letter.is_ascii_uppercase());
-                let is_secret = names.contains(&key)
-                    || is_variable
-                        && (is_secret_name(key) || names_secret_url(key) && line.contains("://"));
+                let looks_secret =
+                    is_secret_name(key) || (names_secret_url(key) && line.contains("://"));
+                let is_secret = names.contains(&key) || (is_variable && looks_secret);
                 if !is_secret {
                     continue;
                 }
