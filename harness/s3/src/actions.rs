@@ -15,7 +15,7 @@ use rehearsal_core::url::decode;
 use time::OffsetDateTime;
 use time::format_description::well_known::{Rfc2822, Rfc3339};
 
-use crate::operation::Operation;
+use crate::operation::{Action, Operation};
 use crate::store::{Bucket, Content, NewContent, Object, Store, Upload};
 use crate::xml::{self, element, leaf};
 
@@ -208,7 +208,7 @@ impl Service {
         } = operation;
         self.validate(operation)?;
         match *action {
-            "ListBuckets" => {
+            Action::ListBuckets => {
                 let created = leaf("CreationDate", iso_time(SystemTime::UNIX_EPOCH));
                 let buckets = store
                     .buckets
@@ -219,7 +219,7 @@ impl Service {
                     [element("Buckets", buckets)],
                 ));
             }
-            _ if *action == "CreateBucket" || store.has_any_bucket => {
+            _ if *action == Action::CreateBucket || store.has_any_bucket => {
                 store.buckets.entry(name.clone()).or_default();
             }
             _ => {}
@@ -229,21 +229,23 @@ impl Service {
             .get_mut(name)
             .ok_or(Failure(404, "NoSuchBucket"))?;
         match *action {
-            "CreateBucket" | "HeadBucket" => Ok(Response::default()),
-            "GetBucketLocation" => Ok(Response::xml("LocationConstraint", [])),
-            "DeleteBucket" if !bucket.is_empty() => Err(Failure(409, "BucketNotEmpty")),
-            "DeleteBucket" => {
+            Action::CreateBucket | Action::HeadBucket => Ok(Response::default()),
+            Action::GetBucketLocation => Ok(Response::xml("LocationConstraint", [])),
+            Action::DeleteBucket if !bucket.is_empty() => Err(Failure(409, "BucketNotEmpty")),
+            Action::DeleteBucket => {
                 store.buckets.remove(name);
                 Ok(Response::no_content())
             }
-            "ListObjects" | "ListObjectsV2" => list_objects(bucket, operation),
-            "GetObject" | "HeadObject" => get_object(bucket.get(key).ok_or(NO_KEY)?, request),
-            "DeleteObject" => {
+            Action::ListObjects | Action::ListObjectsV2 => list_objects(bucket, operation),
+            Action::GetObject | Action::HeadObject => {
+                get_object(bucket.get(key).ok_or(NO_KEY)?, request)
+            }
+            Action::DeleteObject => {
                 request.check_conditions(bucket.get(key))?;
                 bucket.remove(key);
                 Ok(Response::no_content())
             }
-            "DeleteObjects" => {
+            Action::DeleteObjects => {
                 let body = request.xml()?;
                 let keys = xml::texts(&body, "Key");
                 let is_quiet = xml::texts(&body, "Quiet") == ["true"];
@@ -255,7 +257,7 @@ impl Service {
                     .map(|key| element("Deleted", [leaf("Key", key)]));
                 Ok(Response::xml("DeleteResult", deleted))
             }
-            "PutObject" => {
+            Action::PutObject => {
                 let headers = request
                     .metadata()
                     .into_iter()
@@ -270,9 +272,9 @@ impl Service {
                 )?;
                 Ok(stored(request))
             }
-            "CopyObject" => self.copy(&mut store, request),
-            "ListMultipartUploads" => Ok(list_uploads(&store, operation)),
-            "CreateMultipartUpload" => Ok(self.create_upload(&mut store, request)),
+            Action::CopyObject => self.copy(&mut store, request),
+            Action::ListMultipartUploads => Ok(list_uploads(&store, operation)),
+            Action::CreateMultipartUpload => Ok(self.create_upload(&mut store, request)),
             _ => self.perform_multipart(store, request),
         }
     }
@@ -378,7 +380,7 @@ impl Service {
         } = &request.operation;
         let id = operation.argument("uploadId");
         let target = [leaf("Bucket", bucket), leaf("Key", key)];
-        let source = (*action == "UploadPartCopy")
+        let source = (*action == Action::UploadPartCopy)
             .then(|| find_source(&store, request))
             .transpose()?;
         let Store {
@@ -397,7 +399,7 @@ impl Service {
                 .ok_or(INVALID)
         };
         match (*action, source) {
-            ("CompleteMultipartUpload", _) => {
+            (Action::CompleteMultipartUpload, _) => {
                 if upload.result.is_none() {
                     let (content, etag) = self.join_parts(upload, &request.xml()?)?;
                     self.put(
@@ -421,11 +423,11 @@ impl Service {
                 ))
             }
             _ if upload.result.is_some() => Err(NO_UPLOAD),
-            ("AbortMultipartUpload", _) => {
+            (Action::AbortMultipartUpload, _) => {
                 uploads.remove(id);
                 Ok(Response::no_content())
             }
-            ("ListParts", _) => Ok(list_parts(id, upload, target)),
+            (Action::ListParts, _) => Ok(list_parts(id, upload, target)),
             (_, Some(source)) => {
                 let range = read_range(
                     request.header("x-amz-copy-source-range"),
@@ -669,7 +671,7 @@ fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Fail
     ];
     children.extend(next.map(|marker| {
         leaf(
-            if operation.action == "ListObjects" {
+            if operation.action == Action::ListObjects {
                 "NextMarker"
             } else {
                 "NextContinuationToken"

@@ -1,6 +1,7 @@
 //! Finds the action, the bucket and the key of a request.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use rehearsal_core::url::decode;
@@ -13,12 +14,42 @@ const ARGUMENTS: &str = "continuation-token delete delimiter encoding-type fetch
     location marker max-keys max-parts max-uploads part-number-marker partNumber prefix start-after \
     upload-id-marker uploadId uploads";
 
+/// The variants have the names that S3 uses, as in `rehearsal_manifest::protocol::s3::ACTIONS`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    AbortMultipartUpload,
+    CompleteMultipartUpload,
+    CopyObject,
+    CreateBucket,
+    CreateMultipartUpload,
+    DeleteBucket,
+    DeleteObject,
+    DeleteObjects,
+    GetBucketLocation,
+    GetObject,
+    HeadBucket,
+    HeadObject,
+    ListBuckets,
+    ListMultipartUploads,
+    ListObjects,
+    ListObjectsV2,
+    ListParts,
+    PutObject,
+    UploadPart,
+    UploadPartCopy,
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Operation {
-    /// One of `rehearsal_manifest::protocol::s3::ACTIONS`.
-    pub(crate) action: &'static str,
+    pub(crate) action: Action,
     pub(crate) bucket: String,
-    /// Empty for an action on a bucket. This is any text, and never a path.
+    /// Empty for an action on a bucket. It can contain `..`, so never use it as a file path.
     pub(crate) key: String,
     /// The query without the signature of a presigned URL.
     pub(crate) arguments: BTreeMap<String, String>,
@@ -53,6 +84,7 @@ impl Operation {
                 .split_whitespace()
                 .any(|argument| argument == name)
         });
+        // In a bucket without versioning, every object has the version `null`.
         let is_feature = |(name, value): &(&String, &String)| {
             value.is_empty() || *name == "versionId" && *value != "null"
         };
@@ -67,28 +99,28 @@ impl Operation {
         };
         let action = match (method, noun) {
             _ if !feature.is_empty() => return Err(unsupported()),
-            ("GET", _) if bucket.is_empty() => "ListBuckets",
+            ("GET", _) if bucket.is_empty() => Action::ListBuckets,
             _ if bucket.is_empty() => return Err(unsupported()),
-            ("GET", "Bucket") if has("uploads") => "ListMultipartUploads",
-            ("GET", "Bucket") if has("location") => "GetBucketLocation",
-            ("GET", "Bucket") if has("list-type") => "ListObjectsV2",
-            ("GET", "Bucket") => "ListObjects",
-            ("HEAD", "Bucket") => "HeadBucket",
-            ("PUT", "Bucket") => "CreateBucket",
-            ("DELETE", "Bucket") => "DeleteBucket",
-            ("POST", "Bucket") if has("delete") => "DeleteObjects",
+            ("GET", "Bucket") if has("uploads") => Action::ListMultipartUploads,
+            ("GET", "Bucket") if has("location") => Action::GetBucketLocation,
+            ("GET", "Bucket") if has("list-type") => Action::ListObjectsV2,
+            ("GET", "Bucket") => Action::ListObjects,
+            ("HEAD", "Bucket") => Action::HeadBucket,
+            ("PUT", "Bucket") => Action::CreateBucket,
+            ("DELETE", "Bucket") => Action::DeleteBucket,
+            ("POST", "Bucket") if has("delete") => Action::DeleteObjects,
             ("POST", "Bucket") => return Err("PostObject".to_owned()),
-            ("POST", _) if has("uploads") => "CreateMultipartUpload",
-            ("POST", _) if has("uploadId") => "CompleteMultipartUpload",
-            ("PUT", _) if has("uploadId") && is_copy => "UploadPartCopy",
-            ("PUT", _) if has("uploadId") => "UploadPart",
-            ("GET", _) if has("uploadId") => "ListParts",
-            ("DELETE", _) if has("uploadId") => "AbortMultipartUpload",
-            ("PUT", _) if is_copy => "CopyObject",
-            ("PUT", _) => "PutObject",
-            ("GET", _) => "GetObject",
-            ("HEAD", _) => "HeadObject",
-            ("DELETE", _) => "DeleteObject",
+            ("POST", _) if has("uploads") => Action::CreateMultipartUpload,
+            ("POST", _) if has("uploadId") => Action::CompleteMultipartUpload,
+            ("PUT", _) if has("uploadId") && is_copy => Action::UploadPartCopy,
+            ("PUT", _) if has("uploadId") => Action::UploadPart,
+            ("GET", _) if has("uploadId") => Action::ListParts,
+            ("DELETE", _) if has("uploadId") => Action::AbortMultipartUpload,
+            ("PUT", _) if is_copy => Action::CopyObject,
+            ("PUT", _) => Action::PutObject,
+            ("GET", _) => Action::GetObject,
+            ("HEAD", _) => Action::HeadObject,
+            ("DELETE", _) => Action::DeleteObject,
             _ => return Err(unsupported()),
         };
         Ok(Self {
@@ -109,12 +141,31 @@ impl Operation {
         format!("{}/{}", self.bucket, self.key)
     }
 
-    /// Returns whether success changes the compared state. A part does not, so all kills among the
+    /// Returns whether success changes the compared state. `UploadPart` does not, so all kills among the
     /// parts of an upload are one crash point.
     pub(crate) fn is_write(&self) -> bool {
-        ["Put", "Copy", "Delete", "Create", "Complete", "Abort"]
-            .iter()
-            .any(|verb| self.action.starts_with(verb))
+        match self.action {
+            Action::AbortMultipartUpload
+            | Action::CompleteMultipartUpload
+            | Action::CopyObject
+            | Action::CreateBucket
+            | Action::CreateMultipartUpload
+            | Action::DeleteBucket
+            | Action::DeleteObject
+            | Action::DeleteObjects
+            | Action::PutObject => true,
+            Action::GetBucketLocation
+            | Action::GetObject
+            | Action::HeadBucket
+            | Action::HeadObject
+            | Action::ListBuckets
+            | Action::ListMultipartUploads
+            | Action::ListObjects
+            | Action::ListObjectsV2
+            | Action::ListParts
+            | Action::UploadPart
+            | Action::UploadPartCopy => false,
+        }
     }
 }
 

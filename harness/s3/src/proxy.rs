@@ -19,7 +19,7 @@ use rehearsal_proxy::intercept::{Call, Proxy, ProxyContext, Reply, Request};
 use rehearsal_proxy::protocol::INJECTED_ERROR_TEXT;
 
 use crate::chunked::Decoder;
-use crate::operation::Operation;
+use crate::operation::{Action, Operation};
 use crate::xml;
 
 /// How much of a body is searched for IDs and kept in the history.
@@ -135,13 +135,13 @@ impl Correlate for S3Request {
     fn normalize(&self, _: CallContext<'_>) -> Signature {
         let Operation { action, bucket, .. } = &self.operation;
         Signature::Action {
-            action: (*action).to_owned(),
+            action: action.to_string(),
             queue: Some(bucket.clone()).filter(|bucket| !bucket.is_empty()),
         }
     }
 
     fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
-        matches!(pattern, Pattern::Object { action, key } if action == self.operation.action
+        matches!(pattern, Pattern::Object { action, key } if *action == self.operation.action.to_string()
             && key.as_ref().is_none_or(|key| key.matches(&self.operation.path()).is_some()))
     }
 
@@ -177,7 +177,7 @@ impl ProtocolRequest for S3Request {
     }
 
     fn actions(&self) -> Vec<String> {
-        vec![self.operation.action.to_owned()]
+        vec![self.operation.action.to_string()]
     }
 
     fn payload(&self) -> Payload {
@@ -189,7 +189,7 @@ impl ProtocolRequest for S3Request {
 
     fn matches_filter(&self, filter: &str) -> bool {
         let Operation { action, bucket, .. } = &self.operation;
-        filter == *action || filter.split_once(' ') == Some((action, bucket))
+        filter == action.to_string() || filter == format!("{action} {bucket}")
     }
 
     fn error_reply(&self, code: &str) -> Result<Reply, String> {
@@ -197,7 +197,8 @@ impl ProtocolRequest for S3Request {
             find_error(code).ok_or_else(|| format!("unknown S3 error `{code}`"))?;
         // AWS has already sent the status when one of these long actions fails.
         if code == "InternalError"
-            && ["CompleteMultipartUpload", "CopyObject"].contains(&self.operation.action)
+            && [Action::CompleteMultipartUpload, Action::CopyObject]
+                .contains(&self.operation.action)
         {
             status = 200;
         }

@@ -38,7 +38,7 @@ impl Fixture {
         };
         let operation =
             Operation::parse(method, target, header, &[]).map_err(|_| Failure(501, ""))?;
-        assert!(ACTIONS.contains(&operation.action));
+        assert!(ACTIONS.contains(&operation.action.to_string().as_str()));
         let mut content = NewContent::new(self.1.path()).unwrap();
         content.write_all(body.as_bytes()).unwrap();
         let headers = headers
