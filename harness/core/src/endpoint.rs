@@ -32,6 +32,7 @@ impl Endpoint {
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return parse_port(text).map(Self::local);
         }
+        // The last colon of `[::1]` is part of the address.
         let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
             Some((host, port)) => (host, Some(parse_port(port)?)),
             None => (text, None),
@@ -60,7 +61,9 @@ impl Endpoint {
     /// in different directories, so only its file name counts.
     pub fn covers(&self, other: &Self) -> bool {
         let name = |endpoint: &Self| endpoint.host.rsplit('/').next().map(str::to_owned);
-        name(self) == name(other) && self.port.is_none_or(|port| other.port == Some(port))
+        self.is_socket() == other.is_socket()
+            && name(self) == name(other)
+            && self.port.is_none_or(|port| other.port == Some(port))
     }
 }
 
@@ -117,5 +120,11 @@ mod tests {
         assert!(covers("db", "db:1") && covers("db:1", "db:1"));
         assert!(!covers("db:1", "db:2") && !covers("db", "cache:1"));
         assert!(covers("/tmp/a.sock", "/run/a.sock"));
+    }
+
+    #[test]
+    fn a_host_does_not_cover_a_socket_of_its_name() {
+        let [host, socket] = ["db", "/run/db"].map(|text| Endpoint::parse(text).unwrap());
+        assert!(!host.covers(&socket) && !socket.covers(&host));
     }
 }
