@@ -111,7 +111,7 @@ impl AmqpClient {
             fields
                 .table(&[])
                 .name("PLAIN")
-                .long(plain.as_bytes())
+                .long_string(plain.as_bytes())
                 .name("en_US")
         };
         let Method::Tune { frame_max, .. } = client.request(0, id::START_OK, login).await? else {

@@ -46,25 +46,25 @@ impl FieldReader {
         Some(std::array::from_fn(|bit| octet >> bit & 1 == 1))
     }
 
-    pub(super) fn short(&mut self) -> Option<Bytes> {
+    pub(super) fn short_string(&mut self) -> Option<Bytes> {
         let length = self.u8()?;
         self.take(length.into())
     }
 
     pub(super) fn name(&mut self) -> Option<String> {
-        self.short().map(|name| text(&name))
+        self.short_string().map(|name| text(&name))
     }
 
-    fn long(&mut self) -> Option<Bytes> {
+    fn long_string(&mut self) -> Option<Bytes> {
         let length = self.u32()?;
         self.take(length.try_into().ok()?)
     }
 
     pub(super) fn table(&mut self) -> Option<Table> {
-        let mut entries = Self(self.long()?);
+        let mut entries = Self(self.long_string()?);
         let mut table = Table::new();
         while !entries.0.is_empty() {
-            let name = entries.short()?;
+            let name = entries.short_string()?;
             let kind = entries.u8()?;
             let value = entries.value(kind)?;
             if kind != b'A' {
@@ -83,7 +83,7 @@ impl FieldReader {
     /// tags differ from those in the AMQP specification.
     fn value(&mut self, kind: u8) -> Option<Bytes> {
         let formatted = match kind {
-            b'S' | b'x' | b'F' | b'A' => return self.long(),
+            b'S' | b'x' | b'F' | b'A' => return self.long_string(),
             b'D' => return self.take(5),
             b'V' => String::new(),
             b't' => (self.u8()? != 0).to_string(),
@@ -135,7 +135,7 @@ impl Writer {
         self.u8(length).raw(&name.as_bytes()[..length.into()])
     }
 
-    pub(super) fn long(self, bytes: &[u8]) -> Self {
+    pub(super) fn long_string(self, bytes: &[u8]) -> Self {
         let length =
             u32::try_from(bytes.len()).expect("a frame written by the harness should fit in a u32");
         self.u32(length).raw(bytes)
@@ -145,8 +145,8 @@ impl Writer {
         let table = entries
             .iter()
             .fold(Self::default(), |table, (name, value)| {
-                table.name(name).u8(b'S').long(value.as_bytes())
+                table.name(name).u8(b'S').long_string(value.as_bytes())
             });
-        self.long(&table.0)
+        self.long_string(&table.0)
     }
 }

@@ -200,7 +200,12 @@ fn next_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, MalformedAmqp> {
 
 fn frame(kind: u8, channel: u16, payload: &[u8]) -> Vec<u8> {
     let frame = Writer(Vec::with_capacity(FRAME_HEADER_LEN + payload.len() + 1));
-    frame.u8(kind).u16(channel).long(payload).u8(FRAME_END).0
+    frame
+        .u8(kind)
+        .u16(channel)
+        .long_string(payload)
+        .u8(FRAME_END)
+        .0
 }
 
 /// Builds a method frame.
@@ -218,9 +223,9 @@ pub(super) fn with_login(start_ok: &Bytes, user: &str, password: &str) -> Option
     let plain = format!("\0{user}\0{password}");
     Some(method(0, id::START_OK, |writer| {
         writer
-            .long(&properties)
+            .long_string(&properties)
             .name("PLAIN")
-            .long(plain.as_bytes())
+            .long_string(plain.as_bytes())
             .name("en_US")
     }))
 }

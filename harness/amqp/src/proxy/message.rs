@@ -95,7 +95,7 @@ fn fields(mut reader: FieldReader) -> Option<Table> {
             "headers" => fields.extend(reader.table()?),
             "delivery_mode" | "priority" => _ = reader.u8()?,
             "timestamp" => _ = reader.u64()?,
-            _ => fields.push((name.into(), reader.short()?)),
+            _ => fields.push((name.into(), reader.short_string()?)),
         }
     }
     Some(fields)

@@ -140,7 +140,7 @@ fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
         }
         id::CONSUME_OK | id::CANCEL_OK => Method::Consumer(fields.name()?),
         id::CANCEL => Method::Other {
-            no_wait: fields.short().and(fields.bits())?[0],
+            no_wait: fields.short_string().and(fields.bits())?[0],
         },
         id::CONFIRM_SELECT => Method::Other {
             no_wait: fields.bits()?[0],
@@ -157,7 +157,7 @@ fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
             consumer: (id == id::DELIVER).then(|| fields.name()).flatten(),
             tag: fields.u64()?,
             redelivered: fields.bits()?[0],
-            key: fields.short().and(fields.name())?,
+            key: fields.short_string().and(fields.name())?,
         },
         id::ACK | id::NACK | id::REJECT => {
             let tag = fields.u64()?;

@@ -74,27 +74,35 @@ pub(crate) enum LaneKind {
     Dependency,
 }
 
-/// An event that happens at a single point in time. It is serialized as an array to save space.
-///
-/// The fields are, in order:
-///
-/// - the sequence number of the history entry;
-/// - the time in microseconds;
-/// - an index into `Record::lanes`;
-/// - the kind of event;
-/// - whether the event's importance is `Critical`;
-/// - the description;
-/// - the event's messages, as indexes into `Record::messages`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PointEvent(
-    pub u64,
-    pub u64,
-    pub usize,
-    pub LineKind,
-    pub bool,
-    pub String,
-    pub Vec<usize>,
-);
+/// An event that happens at a single point in time.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct PointEvent {
+    seq: u64,
+    at_us: u64,
+    /// An index into `Record::lanes`.
+    lane: usize,
+    kind: LineKind,
+    is_critical: bool,
+    text: String,
+    /// Indexes into `Record::messages`.
+    messages: Vec<usize>,
+}
+
+/// An array saves space. The report's script reads it by position, and so does `Deserialize`.
+impl Serialize for PointEvent {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (
+            self.seq,
+            self.at_us,
+            self.lane,
+            self.kind,
+            self.is_critical,
+            &self.text,
+            &self.messages,
+        )
+            .serialize(serializer)
+    }
+}
 
 /// The observed and the reported value of a total.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,7 +212,7 @@ impl Record {
             register(&line, &mut positions);
             if line.importance > Importance::Noise || is_cited.contains(&entry.seq) {
                 let mark = point_event(&line, &entry.event, evidence, &mut lanes, &positions);
-                let is_wanted = include(&line) && is_drawn(&mark.6);
+                let is_wanted = include(&line) && is_drawn(&mark.messages);
                 marks
                     .extend((is_wanted || line.importance == Importance::Critical).then_some(mark));
             }
@@ -249,10 +257,10 @@ impl Record {
             .map(|index| self.lanes[*index].clone())
             .collect();
         for mark in &mut self.marks {
-            mark.2 = new[mark.2];
+            mark.lane = new[mark.lane];
         }
         for span in &mut self.spans {
-            span.0 = new[span.0];
+            span.lane = new[span.lane];
         }
     }
 
@@ -262,8 +270,14 @@ impl Record {
         const LINES: usize = 15;
         let logged: HashSet<String> = self.logs.iter().map(|log| log.process.clone()).collect();
         let mut exited_at: HashMap<&str, u64> = HashMap::new();
-        for mark in self.marks.iter().filter(|mark| mark.3 == LineKind::Exited) {
-            exited_at.entry(&self.lanes[mark.2].name).or_insert(mark.0);
+        for mark in self
+            .marks
+            .iter()
+            .filter(|mark| mark.kind == LineKind::Exited)
+        {
+            exited_at
+                .entry(&self.lanes[mark.lane].name)
+                .or_insert(mark.seq);
         }
         for lane in self
             .lanes
@@ -336,15 +350,15 @@ fn point_event(
     };
     let messages = line.messages.iter().map(|message| positions[message]);
     let is_critical = line.importance == Importance::Critical;
-    PointEvent(
-        line.seq,
-        line.at_us,
-        lane_index,
-        line.kind,
+    PointEvent {
+        seq: line.seq,
+        at_us: line.at_us,
+        lane: lane_index,
+        kind: line.kind,
         is_critical,
-        line.text.clone(),
-        messages.collect(),
-    )
+        text: line.text.clone(),
+        messages: messages.collect(),
+    }
 }
 
 fn totals(evidence: Evidence<'_>) -> Vec<CountedTotal> {
@@ -421,10 +435,10 @@ mod tests {
             entries: &entries,
         };
         let is_drawn_at = |record: &Record, position: usize| {
-            let has_mark = record.marks.iter().any(|mark| mark.6 == [position]);
+            let has_mark = record.marks.iter().any(|mark| mark.messages == [position]);
             (
                 has_mark,
-                record.spans.iter().any(|span| span.5 == [position]),
+                record.spans.iter().any(|span| span.messages == [position]),
             )
         };
         let ledger = Ledger::new(evidence);

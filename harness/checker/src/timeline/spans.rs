@@ -33,34 +33,67 @@ pub(crate) enum SpanKind {
     Mode,
 }
 
-/// An event with a duration. It is serialized as an array to save space.
-///
-/// The fields are, in order:
-///
-/// - an index into `Record::lanes`;
-/// - the start time in microseconds;
-/// - the end time in microseconds;
-/// - the kind of span;
-/// - the description;
-/// - the span's messages, as indexes into `Record::messages`;
-/// - the sequence number of the entry that started the span;
-/// - the sequence number of the entry that ended the span, or 0 if no entry ended it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Span(
-    pub usize,
-    pub u64,
-    pub u64,
-    pub(crate) SpanKind,
-    pub String,
-    pub Vec<usize>,
-    pub u64,
-    pub u64,
-);
+/// An event with a duration.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Span {
+    /// An index into `Record::lanes`.
+    pub(super) lane: usize,
+    start_us: u64,
+    end_us: u64,
+    kind: SpanKind,
+    text: String,
+    /// Indexes into `Record::messages`.
+    pub(super) messages: Vec<usize>,
+    start_seq: u64,
+    /// 0 if no entry has ended the span.
+    end_seq: u64,
+}
+
+/// An array saves space. The report's script reads it by position, and so does `Deserialize`.
+impl Serialize for Span {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (
+            self.lane,
+            self.start_us,
+            self.end_us,
+            self.kind,
+            &self.text,
+            &self.messages,
+            self.start_seq,
+            self.end_seq,
+        )
+            .serialize(serializer)
+    }
+}
+
+/// A place in the history.
+#[derive(Clone, Copy)]
+struct Moment {
+    seq: u64,
+    at_us: u64,
+}
+
+impl Moment {
+    fn of(entry: &Entry) -> Self {
+        Self {
+            seq: entry.seq,
+            at_us: entry.at_us,
+        }
+    }
+
+    /// Returns the end of a span that outlasts the history.
+    fn after(entries: &[Entry]) -> Self {
+        Self {
+            seq: 0,
+            at_us: entries.last().map_or(0, |last| last.at_us),
+        }
+    }
+}
 
 /// A span that has not ended yet.
 struct OpenSpan {
     lane: usize,
-    start: (u64, u64),
+    start: Moment,
     kind: SpanKind,
     text: String,
     messages: Vec<usize>,
@@ -122,27 +155,29 @@ pub(super) fn build(
         builder.on_message_event(entry);
         builder.on_fault_event(entry);
     }
-    let end = evidence.entries.last().map_or(0, |entry| entry.at_us);
+    let end = Moment::after(evidence.entries);
     let mut rest: Vec<OpenSpan> = builder.open.drain().map(|(_, open)| open).collect();
-    rest.sort_by_key(|open| open.start);
+    rest.sort_by_key(|open| open.start.seq);
     for open in rest {
-        builder.spans.push(span(open, (0, end)));
+        builder.spans.push(span(open, end));
     }
-    builder.spans.sort_by_key(|span| (span.6, span.7));
+    builder
+        .spans
+        .sort_by_key(|span| (span.start_seq, span.end_seq));
     builder.spans
 }
 
-fn span(open: OpenSpan, ended: (u64, u64)) -> Span {
-    Span(
-        open.lane,
-        open.start.1,
-        ended.1,
-        open.kind,
-        open.text,
-        open.messages,
-        open.start.0,
-        ended.0,
-    )
+fn span(open: OpenSpan, end: Moment) -> Span {
+    Span {
+        lane: open.lane,
+        start_us: open.start.at_us,
+        end_us: end.at_us,
+        kind: open.kind,
+        text: open.text,
+        messages: open.messages,
+        start_seq: open.start.seq,
+        end_seq: end.seq,
+    }
 }
 
 /// Returns the index of the lane (timeline row) for a dependency. If the dependency is a queue
@@ -181,12 +216,13 @@ impl SpanBuilder<'_, '_> {
     ) {
         let messages = self.positions_of(messages);
         self.end(&key, entry);
+        // A large workload is drawn only in part, but a fault must always be visible.
         if kind != SpanKind::Held && !is_drawn(&messages) {
             return;
         }
         let open = OpenSpan {
             lane,
-            start: (entry.seq, entry.at_us),
+            start: Moment::of(entry),
             kind,
             text,
             messages,
@@ -199,7 +235,7 @@ impl SpanBuilder<'_, '_> {
 
     fn end(&mut self, key: &Key, entry: &Entry) {
         if let Some(open) = self.open.remove(key) {
-            self.spans.push(span(open, (entry.seq, entry.at_us)));
+            self.spans.push(span(open, Moment::of(entry)));
         }
     }
 
@@ -289,18 +325,15 @@ impl SpanBuilder<'_, '_> {
         let (_, name) = server_queue_location(self.evidence.manifest, &delivery.queue);
         let open = OpenSpan {
             lane,
-            start: (entry.seq, entry.at_us),
+            start: Moment::of(entry),
             kind: SpanKind::InFlight,
             text: format!("in flight in {holder}, received from {name}"),
             messages,
         };
         let entries = self.evidence.entries;
         let ended = match self.deliveries.held_until(delivery) {
-            Some(seq) => (
-                seq,
-                entries[entries.partition_point(|entry| entry.seq < seq)].at_us,
-            ),
-            None => (0, entries.last().map_or(0, |last| last.at_us)),
+            Some(seq) => Moment::of(&entries[entries.partition_point(|entry| entry.seq < seq)]),
+            None => Moment::after(entries),
         };
         self.spans.push(span(open, ended));
     }

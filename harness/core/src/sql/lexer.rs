@@ -266,10 +266,11 @@ impl<'a> Lexer<'a> {
         if let Some(comment) = (start + 1..end).find(|at| comment(bytes, *at).is_some()) {
             end = comment;
         }
-        let unusual = bytes[start..end]
+        // PostgreSQL lets an operator end with a sign only if it has one of these characters.
+        let may_end_with_sign = bytes[start..end]
             .iter()
             .any(|byte| b"~!@#%^&|`?".contains(byte));
-        while !unusual && end > start + 1 && matches!(bytes[end - 1], b'+' | b'-') {
+        while !may_end_with_sign && end > start + 1 && matches!(bytes[end - 1], b'+' | b'-') {
             end -= 1;
         }
         end

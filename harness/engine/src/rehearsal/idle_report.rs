@@ -225,7 +225,7 @@ fn visibility_window(
 ) -> Option<(u64, u64)> {
     let delivered = index.delivery(receipt)?;
     Some((
-        delivered.since,
+        delivered.hidden_at_us,
         delivered.visibility_timeout.unwrap_or(default_timeout),
     ))
 }

@@ -19,8 +19,7 @@ pub(super) struct HistoryIndex<'e> {
     /// The position at which each message last reached a terminal state. If the manifest has
     /// subscribers, each role finishes a message separately, so the key includes the role.
     finish_positions: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
-    /// The failed calls of each process, newest request first. Each failure removes the calls that
-    /// started before it. This keeps the list sorted for binary search.
+    /// The failed calls of each process, in the order of their replies.
     failed_calls: FxHashMap<&'e Incarnation, Vec<FailedCall<'e>>>,
 }
 
@@ -29,7 +28,7 @@ pub(super) struct HistoryIndex<'e> {
 pub(super) struct IndexedDelivery {
     pub(super) position: usize,
     /// The start of the visibility timeout, in microseconds since the rehearsal began.
-    pub(super) since: u64,
+    pub(super) hidden_at_us: u64,
     /// The visibility timeout in seconds, if the consumer set one.
     pub(super) visibility_timeout: Option<u64>,
 }
@@ -66,20 +65,19 @@ impl<'e> HistoryIndex<'e> {
                     );
                 }
                 Event::Delivered { call, receipt, .. } => {
-                    let since = entry.at_us;
                     let visibility_timeout = timeouts.get(call).copied();
                     index.delivery.insert(
                         receipt,
                         IndexedDelivery {
                             position,
-                            since,
+                            hidden_at_us: entry.at_us,
                             visibility_timeout,
                         },
                     );
                 }
                 Event::Released { receipt, .. } => {
                     if let Some(delivery) = index.delivery.get_mut(receipt.as_str()) {
-                        delivery.since = entry.at_us;
+                        delivery.hidden_at_us = entry.at_us;
                         delivery.visibility_timeout = Some(0);
                     }
                 }
@@ -89,7 +87,7 @@ impl<'e> HistoryIndex<'e> {
                     if let Some(delivery) = index.delivery.get_mut(receipt.as_str())
                         && let Ok(seconds) = u64::try_from(*seconds)
                     {
-                        delivery.since = entry.at_us;
+                        delivery.hidden_at_us = entry.at_us;
                         delivery.visibility_timeout = Some(seconds);
                     }
                 }
@@ -126,7 +124,7 @@ impl<'e> HistoryIndex<'e> {
             .is_some_and(|last| *last >= since)
     }
 
-    /// Returns the latest failed call of `owner`, ignoring calls made before position `since`.
+    /// Returns the call of `owner` that failed last, among those that began at position `since` or later.
     pub(super) fn last_failed_call(
         &self,
         owner: &Incarnation,
@@ -168,6 +166,8 @@ fn failed_calls(entries: &[Entry]) -> FxHashMap<&Incarnation, Vec<FailedCall<'_>
             continue;
         };
         let all = failed_calls.entry(owner).or_default();
+        // A call that has both begun and failed before this one can never be the answer. Without
+        // such calls, the positions descend, which allows a binary search.
         all.truncate(all.partition_point(|failed| failed.position > call_position));
         all.push(FailedCall {
             position: call_position,

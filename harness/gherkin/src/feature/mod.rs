@@ -84,20 +84,7 @@ impl Expander<'_> {
             scenario: self.lines(scenario.span),
             rule: rule.map(|rule| self.lines(rule.span)),
         };
-        let own = [
-            (self.feature.span, &self.feature.description),
-            (scenario.span, &scenario.description),
-        ];
-        let sections = (self.feature.background.iter())
-            .chain(rule.and_then(|rule| rule.background.as_ref()))
-            .map(|background| (background.span, &background.description))
-            .chain(rule.map(|rule| (rule.span, &rule.description)))
-            .chain(own);
-        let description: Vec<usize> = sections
-            .flat_map(|(span, text)| {
-                lint::description_lines(self.text, span.start, text.as_deref())
-            })
-            .collect();
+        let description = self.description_lines(scenario, rule);
         let expand = |row: &ExampleRow<'_>, tags: Tags, line: usize, line_ranges: LineRanges| {
             let own_steps = self.steps(&scenario.steps, row);
             Scenario {
@@ -145,30 +132,53 @@ impl Expander<'_> {
         scenarios
     }
 
+    /// Returns the numbers of the lines of free text around a scenario. The parser takes a step
+    /// with a misspelled keyword for such text, so they are checked later.
+    fn description_lines(
+        &self,
+        scenario: &gherkin::Scenario,
+        rule: Option<&gherkin::Rule>,
+    ) -> Vec<usize> {
+        let own = [
+            (self.feature.span, &self.feature.description),
+            (scenario.span, &scenario.description),
+        ];
+        let sections = (self.feature.background.iter())
+            .chain(rule.and_then(|rule| rule.background.as_ref()))
+            .map(|background| (background.span, &background.description))
+            .chain(rule.map(|rule| (rule.span, &rule.description)))
+            .chain(own);
+        sections
+            .flat_map(|(span, text)| {
+                lint::description_lines(self.text, span.start, text.as_deref())
+            })
+            .collect()
+    }
+
     /// Converts the steps of one background or scenario.
     ///
     /// The parser treats `*`, and any following `And` or `But`, as `Given`. Here they inherit the
     /// previous step's `StepKind` instead.
     fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
         let mut previous_kind = StepKind::Given;
-        let mut follows_star = false;
-        let converted = steps.iter().map(|step| {
-            let mut converted = self.step(step, row);
-            let is_star = converted.keyword == "*";
-            if is_star || follows_star && self.is_conjunction(step) {
-                converted.kind = previous_kind;
+        let mut inherits_kind = false;
+        let mut texts = Vec::new();
+        for step in steps {
+            let mut text = self.step(step, row);
+            inherits_kind = text.keyword == "*" || (inherits_kind && self.is_conjunction(step));
+            if inherits_kind {
+                text.kind = previous_kind;
             }
-            follows_star = is_star || follows_star && self.is_conjunction(step);
-            previous_kind = converted.kind;
-            converted
-        });
-        converted.collect()
+            previous_kind = text.kind;
+            texts.push(text);
+        }
+        texts
     }
 
     /// Returns whether the step's keyword means `And` or `But`, in any language.
     ///
-    /// The parser does not list these keywords, but only they can vary in type. For example, German
-    /// `Und` can be both `Given` and `Then`.
+    /// The parser does not list these keywords, so this guesses from the other steps of the file. If
+    /// German `Und` is a `Given` here and a `Then` elsewhere, it must be a conjunction.
     fn is_conjunction(&self, step: &gherkin::Step) -> bool {
         let keyword = step.keyword.trim();
         let scenarios = self.feature.rules.iter().flat_map(|rule| &rule.scenarios);

@@ -460,7 +460,7 @@ pub(super) fn search<W>(
         }
         let is_repeat = match &*found
             .iter()
-            .filter(|earlier| earlier.2.step == step)
+            .filter(|(.., earlier)| earlier.step == step)
             .collect::<Vec<_>>()
         {
             [] => false,
@@ -480,7 +480,7 @@ pub(super) fn search<W>(
             && (keeps_meaning || score > best)
             && found
                 .iter()
-                .all(|earlier| earlier.2.text != suggestion.text)
+                .all(|(.., earlier)| earlier.text != suggestion.text)
             && is_valid(&suggestion)
         {
             best = best.max(score);

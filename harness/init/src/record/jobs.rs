@@ -1,5 +1,6 @@
 //! Finds the job ID in the response to a submission.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use rehearsal_manifest::{Manifest, PathStep, Pipeline, PipelineStep, Submit};
@@ -47,7 +48,7 @@ pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Opti
         }
     }
     let first = responses.first()?;
-    let mut candidates: Vec<(usize, bool, usize, String)> = Vec::new();
+    let mut candidates = Vec::new();
     for leaf in first {
         let values: Vec<&String> = responses
             .iter()
@@ -63,18 +64,11 @@ pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Opti
             .filter(|value| later_texts.iter().any(|text| text.contains(value.as_str())))
             .count();
         let selector = Pipeline(vec![PipelineStep::Select(leaf.path.clone())]).to_string();
-        candidates.push((reuses, looks_like_id(leaf), leaf.path.len(), selector));
+        // A value that later calls use is the best evidence, and a fitting name the next best.
+        let evidence = (reuses > 0, looks_like_id(leaf), reuses);
+        candidates.push((Reverse(evidence), leaf.path.len(), selector));
     }
-    candidates.sort_by(|one, other| {
-        (other.0 > 0, other.1, other.0, one.2, &one.3).cmp(&(
-            one.0 > 0,
-            one.1,
-            one.0,
-            other.2,
-            &other.3,
-        ))
-    });
-    candidates.into_iter().next().map(|(.., selector)| selector)
+    candidates.into_iter().min().map(|(.., selector)| selector)
 }
 
 fn looks_like_id(leaf: &Leaf) -> bool {

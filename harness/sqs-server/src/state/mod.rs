@@ -590,17 +590,14 @@ impl QueueStore {
             }
         }
         // For each source queue, keep only the most recent finished tasks.
-        let mut kept = std::collections::BTreeMap::<String, usize>::new();
-        let mut keep: Vec<bool> = transfers
-            .iter()
-            .rev()
-            .map(|task| {
-                let seen = kept.entry(task.source.clone()).or_default();
-                *seen += 1;
-                *seen <= MAX_FINISHED_TASKS || task.status == Status::Running
-            })
-            .collect();
-        transfers.retain(|_| keep.pop().unwrap_or(true));
+        let mut counts = std::collections::BTreeMap::<String, usize>::new();
+        for index in (0..transfers.len()).rev() {
+            let count = counts.entry(transfers[index].source.clone()).or_default();
+            *count += 1;
+            if *count > MAX_FINISHED_TASKS && transfers[index].status != Status::Running {
+                transfers.remove(index);
+            }
+        }
         self.transfers = transfers;
     }
 

@@ -219,9 +219,9 @@ fn another_login_keeps_the_client_s_properties() {
     let start_ok = |mechanism, response: &[u8]| {
         frame::method(0, id::START_OK, |fields| {
             fields
-                .long(b"\x01at\x01")
+                .long_string(b"\x01at\x01")
                 .name(mechanism)
-                .long(response)
+                .long_string(response)
                 .name("en_US")
         })
     };

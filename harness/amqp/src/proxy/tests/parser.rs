@@ -43,7 +43,7 @@ fn command(random: &mut StdRng) -> Vec<u8> {
     if [id::PUBLISH, id::DELIVER, id::RETURN, id::GET_OK].contains(&id) {
         let properties = Writer::default()
             .u16(random.random::<u16>() & 0x3FFF)
-            .long(&noise(random, 16));
+            .long_string(&noise(random, 16));
         let size = [0, 1, 50, 9000][random.random_range(0..4)];
         let message = AmqpMessage::new(&properties.0, vec![0xCE; size].into());
         frames.extend_from_slice(&frame::content(channel, &message));

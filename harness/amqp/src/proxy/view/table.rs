@@ -162,8 +162,10 @@ impl MessageTable {
                 .range((fingerprint, queue, kind, 0)..last)
                 .next()
         };
-        std::iter::successors(from(0, 0), move |found| from(found.1, found.2 + 1))
-            .map(|found| found.3)
+        std::iter::successors(from(0, 0), move |(_, queue, kind, _)| {
+            from(*queue, kind + 1)
+        })
+        .map(|(.., index)| *index)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &QueuedMessage> {

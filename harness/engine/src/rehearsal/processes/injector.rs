@@ -1,5 +1,5 @@
-//! Implements the requests of the coordinator: sending signals, ending visibility timeouts, and
-//! sending a request again.
+//! Does what a fault needs outside the proxies: signals a process, ends a visibility timeout, or
+//! asks a server. The processes depend on the coordinator, so it reaches them through [`Injector`].
 
 use std::sync::Arc;
 
@@ -38,6 +38,7 @@ impl Injector for Processes {
             }
             processes.record_signal(&incarnation, signal, fault);
             let pid = current.child.pid();
+            // Both a success and a failure are sentences for the history.
             match signal {
                 Signal::SIGKILL => {
                     processes
@@ -122,6 +123,8 @@ impl Injector for Processes {
 
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
         let processes = self.clone();
-        Box::pin(async move { processes.force_visible(deliveries, false).await })
+        // Unlike those of `expire`, these deliveries still have a running consumer.
+        let are_orphans = false;
+        Box::pin(async move { processes.force_visible(deliveries, are_orphans).await })
     }
 }
