@@ -12,8 +12,16 @@ use crate::history::{Event, Handling, Transaction};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenCalls {
     calls: BTreeMap<CallId, (ConnectionId, Caller)>,
-    /// The open transaction on each connection. The state is never [`Transaction::Closed`].
-    transactions: BTreeMap<ConnectionId, (Caller, Transaction)>,
+    transactions: BTreeMap<ConnectionId, OpenTransaction>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct OpenTransaction {
+    caller: Caller,
+    /// Never [`Transaction::Closed`].
+    state: Transaction,
+    /// The call that has led to `state`.
+    since: CallId,
 }
 
 impl OpenCalls {
@@ -36,10 +44,17 @@ impl OpenCalls {
                 let Some((connection, caller)) = self.calls.remove(call) else {
                     return;
                 };
-                match transaction {
+                match transaction.filter(|state| *state != self.transaction(connection)) {
                     None => None,
                     Some(Transaction::Closed) => self.transactions.remove(&connection),
-                    Some(open) => self.transactions.insert(connection, (caller, *open)),
+                    Some(state) => self.transactions.insert(
+                        connection,
+                        OpenTransaction {
+                            caller,
+                            state,
+                            since: *call,
+                        },
+                    ),
                 };
             }
             Event::Injected {
@@ -52,8 +67,10 @@ impl OpenCalls {
                 let open = connection.and_then(|connection| self.transactions.get_mut(&connection));
                 // An injected error aborts the transaction, so its uncommitted writes are
                 // discarded.
-                if let (Some((_, open)), Handling::Answered) = (open, handling) {
-                    *open = Transaction::Open;
+                if let Some(open) = open
+                    && *handling == Handling::Answered
+                {
+                    open.state = Transaction::Open;
                 }
             }
             Event::Abandoned { call, .. } => {
@@ -78,16 +95,19 @@ impl OpenCalls {
 
     pub fn transaction(&self, connection: ConnectionId) -> Transaction {
         let open = self.transactions.get(&connection);
-        open.map_or(Transaction::Closed, |(_, open)| *open)
+        open.map_or(Transaction::Closed, |open| open.state)
     }
 
     pub fn has_transaction(&self, caller: &Caller) -> bool {
-        self.transactions.values().any(|(owner, _)| owner == caller)
+        self.transactions
+            .values()
+            .any(|open| open.caller == *caller)
     }
 
-    /// Returns the caller of each transaction that has uncommitted writes.
-    pub fn writers(&self) -> impl Iterator<Item = &Caller> {
+    /// Returns the caller and the first write of each transaction that has uncommitted writes.
+    pub fn writers(&self) -> impl Iterator<Item = (&Caller, CallId)> {
         let all = self.transactions.values();
-        all.filter_map(|(owner, open)| (*open == Transaction::Writing).then_some(owner))
+        all.filter(|open| open.state == Transaction::Writing)
+            .map(|open| (&open.caller, open.since))
     }
 }

@@ -297,7 +297,7 @@ impl Model {
             format!("{caller} was waiting for a reply to {}", calls.join(", "))
         };
         lines.extend(calls.into_iter().map(describe_wait));
-        let writers = self.calls.writers();
+        let writers = self.calls.writers().map(|(caller, _)| caller);
         lines.extend(writers.map(|caller| format!("{caller} had uncommitted writes")));
         let pending = self.faults.iter().filter(|(_, counts)| counts.pending > 0);
         lines.extend(

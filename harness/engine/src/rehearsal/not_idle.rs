@@ -8,7 +8,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use rehearsal_core::ids::{Caller, DependencyName, Incarnation, MessageName, RoleName};
+use rehearsal_core::ids::{CallId, Caller, DependencyName, Incarnation, MessageName, RoleName};
 use rehearsal_core::text::plural;
 use rehearsal_proxy::dependency::StoredWork;
 
@@ -53,7 +53,7 @@ pub enum Reason {
         observed_before: bool,
     },
     /// A transaction with uncommitted writes is open.
-    Writing { caller: Caller },
+    Writing { caller: Caller, first_write: CallId },
     /// A timer has not completed a tick since the last effect of any process.
     NotTicked {
         /// The timer's index in the manifest's `background` list.
@@ -156,7 +156,7 @@ impl fmt::Display for Reason {
                     f.write_str(" since it started")
                 }
             }
-            Self::Writing { caller } => write!(f, "{caller} has uncommitted writes"),
+            Self::Writing { caller, .. } => write!(f, "{caller} has uncommitted writes"),
             Self::NotTicked {
                 incarnation,
                 call,

@@ -134,6 +134,18 @@ impl Activity<'_> {
             && now - since >= self.manifest.settle.unwrap_or_default()
     }
 
+    /// Returns whether the open transaction with this first write is a periodic one. On a busy machine,
+    /// a worker with several heartbeats may never be seen without one (`heartbeat-is-not-a-timer`).
+    pub(crate) fn is_periodic_transaction(&self, first_write: CallId) -> bool {
+        let observe = self.manifest.limits.observe;
+        let mut calls = self.calls.answered.iter();
+        let Some(write) = calls.rfind(|answered| answered.call.id == first_write) else {
+            return false;
+        };
+        // A transaction that follows some work may belong to it, and one that stays open is stuck.
+        write.answered > self.latest() + observe && self.now - write.answered < observe
+    }
+
     /// Counts the work so far. Repeating a call more often than there are `messages` does not
     /// count, because a retry loop would otherwise look like progress.
     pub(crate) fn progress(&self, messages: usize) -> usize {
@@ -751,5 +763,22 @@ mod tests {
         assert!(!is_alone(&[receive(200), by(worker(2, 1), receive(400))]));
         assert!(!is_alone(&[receive(200), receive(400)]));
         assert!(!is_alone(&[]), "the held call is not part of a job");
+    }
+
+    #[test]
+    fn only_a_young_transaction_long_after_the_work_is_periodic() {
+        let is_periodic = |began, now| {
+            let write = AnsweredCall {
+                is_durable: false,
+                ..call("UPDATE", began)
+            };
+            let calls = started(&[receive(200), write.clone()]);
+            ask(&calls, now, |activity| {
+                activity.is_periodic_transaction(write.call.id)
+            })
+        };
+        assert!(is_periodic(5000, 5100));
+        assert!(!is_periodic(300, 400));
+        assert!(!is_periodic(5000, 9000));
     }
 }

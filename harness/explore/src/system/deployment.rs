@@ -596,6 +596,9 @@ impl Deployment {
         // Other brokers report their in-flight messages themselves.
         reasons.retain(|reason| match reason {
             Reason::InFlight { owner, .. } => self.is_pushed(owner),
+            Reason::Writing { first_write, .. } => {
+                !self.activity(|activity| activity.is_periodic_transaction(*first_write))
+            }
             reason => !reason.suggests_manifest_error(),
         });
         let starting = self.activity(|activity| activity.starting()).into_iter();

@@ -80,11 +80,20 @@ impl PendingWorkTracker {
         if !is_paused {
             self.add_consumers_not_polling(&state, &mut reasons);
         }
-        let mut writers: Vec<Caller> = state
-            .journal
-            .open_calls(|open| open.writers().cloned().collect());
-        writers.retain(|caller| !state.journal.is_caller_left_suspended(caller));
-        reasons.extend(writers.into_iter().map(|caller| Reason::Writing { caller }));
+        let mut writers: Vec<(Caller, _)> = state.journal.open_calls(|open| {
+            open.writers()
+                .map(|(caller, write)| (caller.clone(), write))
+                .collect()
+        });
+        writers.retain(|(caller, _)| !state.journal.is_caller_left_suspended(caller));
+        reasons.extend(
+            writers
+                .into_iter()
+                .map(|(caller, first_write)| Reason::Writing {
+                    caller,
+                    first_write,
+                }),
+        );
         self.add_timers_not_ticked(&state, &mut reasons);
         reasons
     }
