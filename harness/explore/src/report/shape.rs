@@ -78,7 +78,9 @@ impl<'a> Diagnosis<'a> {
         // A library's setting protects against a crash. It does not retry a job that has failed.
         if let Some(target) = flow.target(&window.example().test)
             && window.trigger.fault.fails_call()
-            && cause.is_some_and(|(_, call)| owner.is_some() && !is_next_call(flow, call, target))
+            && cause.is_some_and(|(_, call)| {
+                owner.is_some() && !is_delivery_or_its_record(flow, call, target)
+            })
         {
             cause = Some((Shape::ErrorNotRetried, target));
             owner = None;
@@ -98,7 +100,7 @@ impl<'a> Diagnosis<'a> {
 }
 
 /// Returns whether `target` is `delivery`, or the call with which a library records that delivery.
-fn is_next_call(flow: &Flow, delivery: &FlowCall, target: &FlowCall) -> bool {
+fn is_delivery_or_its_record(flow: &Flow, delivery: &FlowCall, target: &FlowCall) -> bool {
     let own = flow.calls_of(delivery.process.as_str());
     let next = own.skip_while(|call| !std::ptr::eq(*call, delivery)).nth(1);
     let has_library = flow
@@ -186,6 +188,11 @@ fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
 }
 
 /// The calls around a window.
+///
+/// An *effect* is any call except a read. If a job has the effects `receive, update, POST`, and a
+/// fault between the last two does damage, then `update` *opens* the window and `POST` *closes* it.
+/// The *example* is one test of the window. Its mark is that of the whole test, whereas
+/// `window.key.kind` is that of this piece of damage alone.
 struct Suspects<'a, 'w> {
     flow: &'a Flow,
     window: &'w Window<'w>,
@@ -309,7 +316,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
         let opening = *self.done.last()?;
         if difference.kind != DifferenceKind::MissingExpiry
             && opening.writes(difference)
-            && self.is_repeated(opening)
+            && self.occurs_after_fault(opening)
         {
             return Some((Shape::NotIdempotent, opening));
         }
@@ -354,10 +361,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
                 .rfind(|call| {
                     call.writes(difference)
                         && is_write(call)
-                        && (difference.kind == DifferenceKind::Duplicate || self.is_repeated(call))
+                        && (difference.kind == DifferenceKind::Duplicate
+                            || self.occurs_after_fault(call))
                 })
                 .or(opening)
-                .or(direct.filter(|call| self.is_repeated(call))),
+                .or(direct.filter(|call| self.occurs_after_fault(call))),
         }
     }
 
@@ -373,7 +381,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             CallKind::Receive => {
                 example.mark == Mark::Stuck
                     && self.window.trigger.fault.kills()
-                    && !self.is_repeated(opening)
+                    && !self.occurs_after_fault(opening)
             }
             // A key that the fault-free runs leave too is a marker, and not a lock.
             CallKind::Lock => own.any(|difference| difference.kind == DifferenceKind::Unexpected),
@@ -414,7 +422,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             } else {
                 Shape::AcknowledgedTooEarly
             };
-            // If the window goes on past the acknowledgement, that call has the larger part of it.
+            // If an acknowledgment lies inside the window, it is to blame instead of the delivery.
             let length = self
                 .window
                 .positions
@@ -480,9 +488,10 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .iter()
             .filter(|call| call.kind == CallKind::Acknowledge);
         let is_unrecorded = (self.window.trigger.fault.kills()
-            || target.is_some_and(|target| is_next_call(self.flow, last, target)))
+            || target.is_some_and(|target| is_delivery_or_its_record(self.flow, last, target)))
             // A message that is acknowledged after the fault was still in its queue (`drain-deadline`).
-            && !acknowledgements.any(|call| self.is_repeated(call));
+            && !acknowledgements.any(|call| self.occurs_after_fault(call));
+        // `Take` and `Acknowledge` always remove the message.
         (last.kind != CallKind::Receive || is_unrecorded && self.done.last() == Some(&last))
             .then_some(last)
     }
@@ -523,7 +532,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
         // An error at the first call is followed by that call only if it is retried.
         delivery
             .or(first)
-            .is_some_and(|call| self.is_repeated(call))
+            .is_some_and(|call| self.occurs_after_fault(call))
     }
 
     /// Returns whether the example makes `call` after its fault, and that can only be this call.
@@ -534,11 +543,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .iter()
             .filter(|other| other.call == call.call);
         // The sequence also has a call that the fault has failed.
-        self.window.trigger.fault.kills() && equal.count() == 1 && self.is_repeated(call)
+        self.window.trigger.fault.kills() && equal.count() == 1 && self.occurs_after_fault(call)
     }
 
     /// Returns whether the example has `call` after its fault.
-    fn is_repeated(&self, call: &FlowCall) -> bool {
+    fn occurs_after_fault(&self, call: &FlowCall) -> bool {
         let events = self.window.example().sequence.iter();
         let mut later = events.skip_while(|event| !matches!(event, Event::Fault { .. }));
         later.any(|event| {
@@ -548,6 +557,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
     }
 }
 
+/// Takes a string that has neither its initial nor its expected value for a status such as `sending`.
 fn has_intermediate_status(difference: &Difference) -> bool {
     difference.changes.iter().any(|change| {
         change.direction == Direction::Unknown

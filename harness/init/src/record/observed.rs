@@ -17,7 +17,7 @@ pub struct ObservedRun {
     /// The index of the first call that was seen only because time was skipped.
     pub(super) first_late_call: Option<usize>,
     /// The latest call that was answered before the first submission.
-    pub(super) last_idle_call: Option<CallId>,
+    pub(super) last_call_before_work: Option<CallId>,
     pub(super) undeclared_queues: Vec<(DependencyName, String)>,
     /// Whether the system did not accept a message.
     pub(super) is_rejected: bool,

@@ -565,7 +565,7 @@ async fn record_run(
         && manifest.background.is_empty();
     let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
     rehearsal.wait_until_quiet(limit).await;
-    let last_idle_call = rehearsal
+    let last_call_before_work = rehearsal
         .answered_calls(0)
         .iter()
         .map(|answered| answered.call.id)
@@ -599,7 +599,7 @@ async fn record_run(
         known_ids,
         calls,
         first_late_call: late_work.first_call(),
-        last_idle_call,
+        last_call_before_work,
         undeclared_queues,
         is_rejected,
         is_idle,

@@ -75,6 +75,7 @@ pub(super) fn consumers(
             && (is_best_guess || is_delivery(manifest, recorded))
         {
             let queues = consumers.entry(role.clone()).or_default();
+            // The bare name of a dependency stands for all its queues.
             queues.retain(|queue| !queue.starts_with(&format!("{dependency}/")));
             queues.insert(dependency.to_string());
         }
@@ -203,6 +204,7 @@ fn polling_query<'s>(
     let mut counts: BTreeMap<(&DependencyName, &str), (usize, &Statement)> = BTreeMap::new();
     let mut min_count = usize::MAX;
     for run in runs {
+        // The query is taken from the last run. The earlier ones only have to poll too.
         counts.clear();
         // A process can repeat a query while it starts, so skip the calls before the first message.
         let calls = run.calls.iter();
@@ -229,8 +231,9 @@ fn polling_query<'s>(
         };
         let before = own().take_while(|one| one.messages.is_empty());
         let idle = before.chain(own().rev().take_while(|one| one.messages.is_empty()));
-        // A request of a server can begin and end with queries that name no message.
-        let idle = idle.filter(|one| !is_server || Some(one.call.id) <= run.last_idle_call);
+        // A request of a server can begin and end with queries that name no message, so a server
+        // counts as idle only before the first submission.
+        let idle = idle.filter(|one| !is_server || Some(one.call.id) <= run.last_call_before_work);
         let idle = idle.filter_map(|one| one.call.request.get::<SqlRequest>());
         let idle: BTreeSet<&str> = idle
             .flat_map(|request| &request.statements)

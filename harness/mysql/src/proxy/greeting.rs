@@ -71,6 +71,8 @@ impl Hello {
 fn offer(greeting: &mut [u8], has_tls: bool) -> Option<Flags> {
     // The version is followed by a connection ID, the start of the nonce and a filler.
     let start = greeting.iter().skip(1).position(|byte| *byte == 0)? + 2 + 4 + 8 + 1;
+    // The two halves of the capabilities surround the collation and the status. MariaDB's
+    // extensions are among the reserved bytes after the nonce's length.
     let [a, b, _, _, _, c, d, _, extensions @ ..] =
         greeting.get_mut(start..)?.first_chunk_mut::<18>()?;
     let of_server = Flags::from_bits_truncate(u32::from_le_bytes([*a, *b, *c, *d]));
@@ -91,6 +93,7 @@ async fn read_login(
     context: &ConnectionContext,
     authority: Option<&Authority>,
 ) -> io::Result<(Vec<u8>, u8)> {
+    // Read exactly one packet, because a TLS handshake can follow it at once.
     client
         .stream
         .read_up_to(&mut client.buffer, HEADER_LEN)
@@ -135,6 +138,7 @@ pub(super) async fn log_both_in(
         "the login is incomplete, or older than MySQL 4.1",
     ))?;
     if hello.flags.contains(Flags::CLIENT_PLUGIN_AUTH) && hello.plugin != challenge.plugin {
+        // An `AuthSwitchRequest` starts with the same byte as an EOF packet.
         let switch = [&[EOF][..], &challenge.plugin, &[0], &challenge.nonce, &[0]].concat();
         client
             .stream
@@ -143,8 +147,8 @@ pub(super) async fn log_both_in(
         (hello.scramble, sequence) = packet::read(client).await?;
     }
     let own = &shared.login;
-    let is_open = context.accepts_any_login(&client.stream).await;
-    if !is_open
+    let accepts_any_login = context.accepts_any_login(&client.stream).await;
+    if !accepts_any_login
         && (hello.user != own.user.as_bytes()
             || hello.scramble != challenge.answer(&own.password)?)
     {
@@ -158,7 +162,8 @@ pub(super) async fn log_both_in(
             .await?;
         return Err(io::Error::other(reason));
     }
-    let forced_database = own.database.clone().filter(|_| is_open);
+    // An application that keeps its own login names its own database too.
+    let forced_database = own.database.clone().filter(|_| accepts_any_login);
     let login = Login {
         database: forced_database.clone().or(hello.database),
         ..own.clone()
@@ -179,6 +184,7 @@ pub(super) async fn log_both_in(
     .await?;
     replies.extend(packet::encode(sequence, &result));
     client.stream.write(&replies).await?;
+    // Like a ping, a login ends with a single OK or error packet.
     let mut response = Response::to(command::PING, 0);
     response.push(&result)?;
     if let Some(error) = response.error {
