@@ -153,6 +153,8 @@ fn is_pop(command: &str) -> bool {
             | "XREADGROUP"
             | "ZPOPMIN"
             | "BZPOPMIN"
+            | "ZPOPMAX"
+            | "BZPOPMAX"
     )
 }
 
