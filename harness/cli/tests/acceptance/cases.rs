@@ -93,6 +93,12 @@ fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) 
             code.parse().ok(),
             "{script} with {programs:?}\n{printed}"
         );
+        // A failed control run has the same exit code as the finding that a case expects.
+        assert!(
+            !printed.contains("even without faults, the system")
+                || script.contains("without faults"),
+            "{script}\n{printed}"
+        );
     }
 }
 
