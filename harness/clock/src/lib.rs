@@ -22,6 +22,7 @@ mod time;
 mod timers;
 
 pub use clock::{Clock, Hold, System};
+pub use members::is_awake;
 pub use obstacle::Obstacle;
 pub use pace::{Course, Occurrence, Pace, Step, Stride};
 pub use rehearsal_preload::{Library, Variables};

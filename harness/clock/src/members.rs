@@ -299,6 +299,16 @@ impl Process {
     }
 }
 
+/// Returns whether a thread of `process` or of a descendant is running, or waits for a CPU or a disk.
+pub fn is_awake(process: i32) -> bool {
+    open_threads(process).iter().any(|thread| {
+        let is_running = thread
+            .stat()
+            .is_some_and(|stat| matches!(stat.state, 'R' | 'D'));
+        is_running || thread.children().into_iter().any(is_awake)
+    })
+}
+
 fn open_threads(process: i32) -> Vec<Thread> {
     let ids = list_ids(&format!("/proc/{process}/task"));
     ids.filter_map(|id| Thread::open(process, id)).collect()
@@ -385,5 +395,11 @@ mod tests {
             Some(7)
         );
         assert_eq!(innermost_id("Pid:\t812\n"), None);
+    }
+
+    #[test]
+    fn the_process_that_asks_is_awake_and_a_missing_one_is_not() {
+        assert!(is_awake(Pid::this().as_raw()));
+        assert!(!is_awake(0));
     }
 }

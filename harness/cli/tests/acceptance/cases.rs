@@ -300,6 +300,7 @@ cases! {
     fault_line_ignored,
     outage_that_nobody_met,
     per_process_setting,
+    rival_computes_longer,
     route_typo_blamed_on_system,
     rq_defaults_inconclusive,
     heartbeat_is_not_a_timer,

@@ -136,6 +136,15 @@ impl Timekeeper {
         }
     }
 
+    /// Returns whether any process of the system is at work at this moment, with or without calls.
+    pub fn is_system_awake(&self) -> bool {
+        self.processes
+            .ids()
+            .into_iter()
+            .map(Pid::as_raw)
+            .any(rehearsal_clock::is_awake)
+    }
+
     /// Lets time be skipped although a fault holds `call`, because its caller is meant to wait long.
     pub fn abandon(&self, call: CallId) {
         self.state().abandoned = Some(call);

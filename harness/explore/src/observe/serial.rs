@@ -38,6 +38,7 @@ const STAGGER: Duration = Duration::from_secs(1);
 
 /// The result of one fault-free run.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct FaultFree {
     pub(crate) state: State,
     /// The state after each of the [extra](Serial::extra) messages that the system has accepted.
@@ -58,6 +59,8 @@ pub(crate) struct FaultFree {
     pub(crate) symptoms: Symptoms,
     /// Whether the run has had a long wait. A process that exits then may only have timed out in a leap.
     pub(crate) has_aged: bool,
+    /// Whether all processes were asleep at some time, which rules out a busy loop.
+    pub(crate) has_slept: bool,
     assessment: Assessment,
     /// Whether a message was submitted twice on purpose, which the checker's rules do not expect.
     is_repeat: bool,
@@ -348,6 +351,7 @@ impl Serial {
             leaves_delayed: client.leaves_delayed,
             symptoms,
             has_aged: deployment.has_hurried(),
+            has_slept: deployment.is_skipping(),
             assessment: client.assessment,
             is_repeat: self.order.len() > self.count() as usize,
         })

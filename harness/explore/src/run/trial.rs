@@ -394,6 +394,7 @@ impl<'a> Trial<'a> {
             poll_interval: deployment
                 .routine()
                 .poll_interval(&self.workload.runs[0].calls, self.workload.has_late_work()),
+            sleeps_when_idle: self.workload.runs[0].has_slept,
             rival_lag: Cell::new(None),
         };
         deployment.set_up().await?;

@@ -47,6 +47,8 @@ pub(crate) struct FaultPhase<'a> {
     pub(crate) slot: &'a Slot,
     pub(crate) pace: Pace,
     pub(crate) has_late_work: bool,
+    /// Whether the control runs have found the system asleep.
+    pub(crate) sleeps_when_idle: bool,
     /// See [`Routine::poll_interval`].
     pub(crate) poll_interval: Duration,
     /// Set if the second message of a race was submitted before the hold: how long after the first.
@@ -786,6 +788,7 @@ impl FaultPhase<'_> {
                 .deployment
                 .activity(|activity| activity.others(held, since, pause, has_lock_wait));
             let others = match others {
+                Others::Silent if self.is_rival_computing() => Others::Working,
                 Others::Silent if self.awaits_poll(since).await? => {
                     self.skip_toward_poll(hit).await;
                     // The wait for a poll has its own limit, and the job needs its time afterwards.
@@ -970,6 +973,13 @@ impl FaultPhase<'_> {
         let pause = self.pace.job_pause();
         self.deployment
             .activity(|activity| activity.are_others_done(held, since, pause))
+            && !self.is_rival_computing()
+    }
+
+    /// On a busy machine, a job can be silent for much longer than in the control runs
+    /// (`rival-computes-longer`). A system that has never slept gives no such sign.
+    fn is_rival_computing(&self) -> bool {
+        self.sleeps_when_idle && self.deployment.rehearsal().timekeeper().is_system_awake()
     }
 }
 
