@@ -179,6 +179,8 @@ import os, sys
 from types import SimpleNamespace as Module
 wsgi = sys.modules['django.core.wsgi'] = Module(get_wsgi_application=lambda: 'app')
 sys.modules['django.conf'] = Module(settings=Module(ROOT_URLCONF='colorsys'))
+sys.modules['django.urls'] = Module(get_resolver=lambda: print('routes') or Module(reverse_dict={}))
+sys.modules['django.template'] = Module(engines=Module(all=lambda: print('tags')))
 sys.addaudithook(lambda event, _: event.startswith('rehearse.') and print(event))
 exec(sys.argv[1], {})
 if os.fork():
@@ -192,7 +194,9 @@ print(wsgi.get_wsgi_application(), 'colorsys' in sys.modules)
             .unwrap();
         assert_eq!(
             String::from_utf8_lossy(&output.stdout),
-            "app False\nrehearse.importing\nrehearse.imported\napp True\n",
+            "app False\nrehearse.importing\nrehearse.imported\n\
+             rehearse.importing\nroutes\nrehearse.imported\n\
+             rehearse.importing\ntags\nrehearse.imported\napp True\n",
             "{output:?}"
         );
     }
