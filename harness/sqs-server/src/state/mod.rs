@@ -240,6 +240,8 @@ impl QueueStore {
 
     /// Deletes a queue with all its messages, and returns the queue's unique number.
     pub(crate) fn delete_queue(&mut self, name: &str, now: Timestamp) -> Result<u64, ApiError> {
+        // The messages that were due to move before now must not go with the queue.
+        self.advance_move_tasks(now);
         let queue = self
             .queues
             .remove(name)

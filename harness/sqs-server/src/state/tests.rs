@@ -371,6 +371,20 @@ fn move_task_respects_rate_and_cancellation() {
 }
 
 #[test]
+fn messages_that_were_due_to_move_outlive_their_queue() {
+    let mut state = with_dead_letters(1);
+    let messages: Vec<_> = (1..=5).map(|number| outgoing(number, "x", None)).collect();
+    state.send("dead", &messages, at(0)).unwrap();
+    let source = state.config.arn("dead");
+    let target = state.config.arn("q");
+    state
+        .start_move_task(Uuid::from_u128(7), &source, Some(&target), Some(1), at(0))
+        .unwrap();
+    state.delete_queue("dead", at(2)).unwrap();
+    assert_eq!(state.queue("q").unwrap().counts().visible, 3);
+}
+
+#[test]
 fn move_task_fails_without_source_queue() {
     let mut state = with_dead_letters(1);
     state
