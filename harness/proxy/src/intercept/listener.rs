@@ -352,7 +352,8 @@ where
             if let Ok(bound) = bind(self.address) {
                 break bound;
             }
-            tokio::task::yield_now().await;
+            // A child that was just forked holds the old listener until its `exec`, and needs the CPU for that.
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         };
         self.control.confirm_refusing(true);
         self.control.wait_for_request(false).await;
