@@ -172,10 +172,15 @@ impl Operation {
 /// Returns the bucket in a host such as `invoices.s3.eu-west-1.amazonaws.com`.
 fn bucket_in_host<'h>(host: &'h str, buckets: &[String]) -> Option<&'h str> {
     let host = host.rsplit_once(':').map_or(host, |parts| parts.0);
-    let known = [".s3.", ".s3-", ".localhost"]
+    let known = [".s3.", ".s3-"]
         .iter()
         .find_map(|marker| Some(host.rsplit_once(marker)?.0));
-    known.or(host
+    // LocalStack's own host is `s3.localhost.localstack.cloud`, and a bucket's name has at least three characters.
+    let local = host
+        .rsplit_once(".localhost")
+        .map(|(label, _)| label)
+        .filter(|label| *label != "s3");
+    known.or(local).or(host
         .split_once('.')
         .map(|parts| parts.0)
         .filter(|first| buckets.iter().any(|bucket| bucket == first)))
@@ -199,4 +204,22 @@ fn expiry(query: &BTreeMap<String, String>) -> Option<SystemTime> {
     };
     let signed = OffsetDateTime::parse(signed, &Iso8601::DEFAULT).ok()?;
     SystemTime::from(signed).checked_add(seconds("X-Amz-Expires")?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn local_endpoint_is_not_a_bucket() {
+        assert_eq!(
+            bucket_in_host("s3.localhost.localstack.cloud:4566", &[]),
+            None
+        );
+        assert_eq!(
+            bucket_in_host("scans.s3.localhost.localstack.cloud", &[]),
+            Some("scans")
+        );
+        assert_eq!(bucket_in_host("scans.localhost:9000", &[]), Some("scans"));
+    }
 }
