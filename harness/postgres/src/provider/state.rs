@@ -265,7 +265,7 @@ impl Baseline {
             relations.push(prepared);
         }
         let counters = Counters::read(&mut connection).await?;
-        let catalog = Catalog::read(&mut connection).await?;
+        let catalog = Catalog::read(&mut connection, None).await?;
         connection.close().await?;
         Ok(Self {
             counters,
@@ -309,6 +309,8 @@ async fn open_session(options: &PgConnectOptions) -> sqlx::Result<PgConnection> 
 struct Session {
     connection: PgConnection,
     can_read_visibility: bool,
+    /// The objects at the latest snapshot, or those of the template.
+    catalog: Catalog,
 }
 
 impl Session {
@@ -322,6 +324,7 @@ impl Session {
         Ok(Self {
             connection,
             can_read_visibility,
+            catalog: baseline.catalog.clone(),
         })
     }
 
@@ -401,7 +404,7 @@ impl Session {
             let reason = "a table was replaced while it was read".to_owned();
             return Err(sqlx::Error::InvalidArgument(reason));
         }
-        let catalog = Catalog::read(&mut self.connection).await?;
+        self.catalog = Catalog::read(&mut self.connection, Some(&self.catalog)).await?;
         self.connection.execute("commit").await?;
         let rows = tables.values().flat_map(|table| &table.rows);
         let rows: Vec<&str> = rows.map(|row| row.json.as_str()).collect();
@@ -424,7 +427,7 @@ impl Session {
             .map(|(name, table)| table.into_store(name));
         let mut stores: Vec<Store> = stores.chain(counter_stores).collect();
         let positions = counters.unusual_positions(start, &stores);
-        stores.push(catalog.to_store(&baseline.catalog, &positions));
+        stores.push(self.catalog.to_store(&baseline.catalog, &positions));
         Ok(stores)
     }
 }

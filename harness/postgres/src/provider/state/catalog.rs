@@ -1,6 +1,7 @@
 //! Lists the objects of a database, so that DDL statements and large objects are compared too.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 
 use rehearsal_core::state::{Record, Store};
 use sqlx::postgres::PgConnection;
@@ -73,19 +74,73 @@ select kind, coalesce(name, ''), coalesce(definition, '') from objects";
 /// The kind, name and definition of an object.
 pub(super) type Object = (String, String, String);
 
-pub(super) struct Catalog(Vec<Object>);
+/// The catalogs from which [`OBJECTS_SQL`] reads, each with a condition that spares a scan of the rows
+/// of `initdb`.
+const SOURCES: [(&str, &str); 16] = [
+    ("pg_depend", "classid = 'pg_class'::regclass"),
+    ("pg_namespace", "true"),
+    ("pg_class", "true"),
+    ("pg_type", "true"),
+    ("pg_attribute", "attrelid >= 16384"),
+    ("pg_attrdef", "true"),
+    ("pg_inherits", "true"),
+    ("pg_rewrite", "oid >= 16384"),
+    ("pg_index", "true"),
+    ("pg_constraint", "true"),
+    ("pg_trigger", "true"),
+    ("pg_policy", "true"),
+    ("pg_proc", "oid >= 16384"),
+    ("pg_default_acl", "true"),
+    ("pg_enum", "true"),
+    ("pg_description", "objoid >= 16384"),
+];
+
+/// Selects a text that every DDL statement changes, because it removes rows or writes them with its own
+/// transaction ID. It selects `NULL` if there are large objects, whose content can change without DDL.
+static VERSION_SQL: LazyLock<String> = LazyLock::new(|| {
+    let sums = SOURCES.map(|(catalog, condition)| {
+        format!(
+            "(select count(*) || ':' || sum(xmin::text::int8) from {catalog} where {condition})"
+        )
+    });
+    format!(
+        "select case when not exists (select from pg_largeobject_metadata) then array[{}]::text end",
+        sums.join(", ")
+    )
+});
+
+#[derive(Clone)]
+pub(super) struct Catalog {
+    objects: Arc<[Object]>,
+    /// See [`VERSION_SQL`].
+    version: Option<String>,
+}
 
 impl Catalog {
-    pub(super) async fn read(connection: &mut PgConnection) -> sqlx::Result<Self> {
+    /// Reads the objects, unless they are still those of `known`. With a hundred tables, their definitions
+    /// take longer to read than all changed rows.
+    pub(super) async fn read(
+        connection: &mut PgConnection,
+        known: Option<&Self>,
+    ) -> sqlx::Result<Self> {
+        let version: Option<String> = sqlx::query_scalar(VERSION_SQL.as_str())
+            .fetch_one(&mut *connection)
+            .await?;
+        if let Some(known) = known.filter(|known| version.is_some() && known.version == version) {
+            return Ok(known.clone());
+        }
         let objects = sqlx::query_as(OBJECTS_SQL).fetch_all(connection).await?;
-        Ok(Self(objects))
+        Ok(Self {
+            objects: objects.into(),
+            version,
+        })
     }
 
     /// Returns the objects that differ from `template`, and the `extra` ones.
     pub(super) fn to_store(&self, template: &Self, extra: &[Object]) -> Store {
         let mut surplus: BTreeMap<&Object, isize> = BTreeMap::new();
-        let current = self.0.iter().chain(extra).map(|object| (object, 1));
-        for (object, change) in current.chain(template.0.iter().map(|object| (object, -1))) {
+        let current = self.objects.iter().chain(extra).map(|object| (object, 1));
+        for (object, change) in current.chain(template.objects.iter().map(|object| (object, -1))) {
             *surplus.entry(object).or_default() += change;
         }
         let records = |sign: isize| {
