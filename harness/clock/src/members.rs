@@ -195,6 +195,13 @@ impl Members {
             .threads
             .iter()
             .filter(|thread| Some(thread.id()) == wait.thread);
+        // The last look has already shown all that is read below.
+        if !wait.is_timer
+            && process.is_still_asleep(wait.process)
+            && let Some(thread) = owner.clone().next()
+        {
+            return Recipient::Thread(thread.id());
+        }
         // Any thread can update a timer.
         let others = process.threads.iter().filter(|_| wait.is_timer);
         for thread in owner.chain(others) {
@@ -221,6 +228,15 @@ impl Members {
 }
 
 impl Process {
+    /// Returns whether the process follows the clock, and has not run since it was found asleep.
+    fn is_still_asleep(&self, id: i32) -> bool {
+        !self.has_run
+            && !self.is_stopped
+            && self.follows_as.is_some()
+            && self.go.is_none()
+            && cpu_time(id) == Some(self.cpu)
+    }
+
     fn look_at_go(&mut self, table: &Table) {
         if let Some(go) = &mut self.go {
             go.look(
