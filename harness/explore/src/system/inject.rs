@@ -665,7 +665,7 @@ impl FaultPhase<'_> {
     /// Lets the other jobs of the first message and then the second message run while a call is
     /// held, and releases that call. If `second_hold` stops another actor, that one goes on last.
     ///
-    /// Returns the reason if no other actor ran, and whether a held caller timed out.
+    /// Returns the reason if no other actor ran to its end, and whether a held caller timed out.
     async fn race(
         &self,
         test: &TestCase,
@@ -713,15 +713,21 @@ impl FaultPhase<'_> {
         };
         let release = async {
             let has_ended = |others| is_submitted.get() || is_stopped(others);
-            if self
-                .wait_for_others(hit, self.deployment.now(), patience, has_ended)
-                .await?
-                != Others::Blocked
-            {
-                self.wait_for_others(hit, self.deployment.now(), limits.idle, is_done)
+            let mut others = self
+                .wait_for_others(hit, deployment.now(), patience, has_ended)
+                .await?;
+            if others != Others::Blocked {
+                others = self
+                    .wait_for_others(hit, deployment.now(), limits.idle, is_done)
                     .await?;
             }
-            let has_run = self.has_met_rival(test, hit).await?;
+            let shortfall = if !is_done(others) && self.is_rival_computing() {
+                Some(
+                    "the other job was still computing at the end of `limits.idle`; increase that limit",
+                )
+            } else {
+                self.missing_rival(test, hit).await?
+            };
             let mut is_late = has_timed_out(hit);
             rehearsal.disarm(fault);
             if let Some(hit) = second_hit() {
@@ -736,17 +742,29 @@ impl FaultPhase<'_> {
                 rehearsal.disarm(fault);
             }
             rehearsal.set_held(None);
-            Ok((has_run, is_late))
+            Ok((shortfall.map(str::to_owned), is_late))
         };
-        let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
-        // A process that runs one job at a time has no such race, and neither has one partition.
-        let unopposed =
-            (!has_run && !test.in_one_process && !rehearsal.has_ordered_messages(&hit.incarnation))
-                .then(|| "no other job or request ran while the call was held".to_owned());
+        let (rejection, (shortfall, has_timed_out)) = tokio::try_join!(second, release)?;
         Ok((
-            rejection.map(|rejection| rejection.reason).or(unopposed),
+            rejection.map(|rejection| rejection.reason).or(shortfall),
             has_timed_out,
         ))
+    }
+
+    /// Returns the shortfall of a race whose other actor could have run while `hit` was held, but has not.
+    async fn missing_rival(
+        &self,
+        test: &TestCase,
+        hit: &Hit,
+    ) -> Result<Option<&'static str>, RehearsalError> {
+        // A process that runs one job at a time has no such race, and neither has one partition.
+        let may_be_serial = test.in_one_process
+            || self
+                .deployment
+                .rehearsal()
+                .has_ordered_messages(&hit.incarnation);
+        let is_missing = !may_be_serial && !self.has_met_rival(test, hit).await?;
+        Ok(is_missing.then_some("no other job or request ran while the call was held"))
     }
 
     /// Returns whether the other actor of a race has run, or has tried to, while `hit` was held.
@@ -810,9 +828,8 @@ impl FaultPhase<'_> {
         if pause < MIN_SKIPPED_PAUSE {
             return sleep(TICK).await;
         }
-        self.deployment.rehearsal().timekeeper().abandon(hit.call);
         // This lengthens the hold by at most a tenth.
-        self.deployment.pass(pause / 10).await;
+        self.skip_during_hold(hit, pause / 10).await;
     }
 
     /// Returns whether `condition` became true within `timeout`, while `hit` is held.
@@ -826,8 +843,12 @@ impl FaultPhase<'_> {
 
     /// Skips a little time although `hit` is held. It is less than a job's pause, so that no job can seem finished.
     async fn skip_toward_poll(&self, hit: &Hit) {
+        self.skip_during_hold(hit, self.pace.job_pause() / 2).await;
+    }
+
+    async fn skip_during_hold(&self, hit: &Hit, length: Duration) {
         self.deployment.rehearsal().timekeeper().abandon(hit.call);
-        self.deployment.pass(self.pace.job_pause() / 2).await;
+        self.deployment.pass(length).await;
     }
 
     /// Returns whether a job is in its queue, and a poll after `since` may still take it.
