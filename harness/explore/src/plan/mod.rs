@@ -322,10 +322,12 @@ pub(crate) fn priority(test: &TestCase, flow: &Flow) -> u8 {
         FaultKind::Race if has_enqueued => 0,
         FaultKind::Race => 1,
         FaultKind::Rejected => 2,
+        // This finds most of what a kill at the same point does, and its confirmation serves both.
+        FaultKind::LostReply if !is_at_read => 3,
         // A process that writes files has a test at each read, but most bugs are next to a write.
-        FaultKind::Kill if is_at_read => 4,
-        FaultKind::Kill => 3,
-        _ => 5,
+        FaultKind::Kill if is_at_read => 5,
+        FaultKind::Kill => 4,
+        _ => 6,
     }
 }
 
