@@ -41,8 +41,7 @@ const OWN_PREFIX: &str = "REHEARSE_";
 /// A scout that leaves no candidate for this long sleeps, or can no longer be copied.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
 
-/// All that a copy inherits. The name, such as `worker-1#2`, is part of it so that no two processes
-/// of a rehearsal share a value that was drawn at startup (`name-drawn-at-startup`).
+/// The name of a snapshot, such as `worker-1#2`, and all that its copies inherit.
 type Key = (String, PathBuf, Vec<OsString>, Variables);
 
 /// The snapshots of a run. They and their copies end when this value is dropped.
@@ -92,13 +91,17 @@ impl Snapshots {
             .any(|entry| matches!(entry.get(), Some(Some(_))))
     }
 
-    /// Like [`Child::start`], but the process is a copy if that is possible.
+    /// Like [`Child::start`], but the process is a copy of the snapshot `name` if that is possible.
     ///
     /// # Errors
     /// See [`Child::start`].
-    pub async fn start(self: &Arc<Self>, spec: ProcessSpec) -> Result<Child, StartError> {
+    pub async fn start(
+        self: &Arc<Self>,
+        name: String,
+        spec: ProcessSpec,
+    ) -> Result<Child, StartError> {
         let snapshots = Arc::clone(self);
-        let name = spec.name.clone();
+
         let copy = move |launch: &Launch, routes: &Routes| {
             let clock = launch
                 .variables

@@ -41,6 +41,7 @@ mod scratch;
 mod services;
 mod settling;
 mod snapshot;
+mod snapshot_choice;
 mod start_cache;
 mod state;
 mod timekeeper;
@@ -243,7 +244,7 @@ impl Rehearsal {
             directory.join("processes"),
             info.real_time,
             plan.cloned_overrides(),
-            plan.snapshots(),
+            plan.snapshot_choice(),
         );
         let injector: Arc<dyn Injector> = Arc::new(processes.clone());
         coordinator.set_injector(&injector);

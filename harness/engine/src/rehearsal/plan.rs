@@ -13,6 +13,7 @@ use rehearsal_proxy::dependency::Partitioning;
 
 use super::coordinator::DeliveryOrder;
 use super::overrides::Overrides;
+use super::snapshot_choice::SnapshotChoice;
 use crate::fault::Fault;
 
 /// A message of the scenario.
@@ -58,6 +59,7 @@ pub struct Plan {
     has_clock: bool,
     has_stacks: bool,
     snapshots: Option<Arc<Snapshots>>,
+    spare_snapshots: Option<Arc<Snapshots>>,
 }
 
 impl Plan {
@@ -79,6 +81,18 @@ impl Plan {
     /// Lets host processes start as copies of a snapshot.
     pub fn set_snapshots(&mut self, snapshots: Arc<Snapshots>) {
         self.snapshots = Some(snapshots);
+    }
+
+    /// Lets the second process of each role start from another set's snapshot of the first.
+    pub fn set_spare_snapshots(&mut self, snapshots: Arc<Snapshots>) {
+        self.spare_snapshots = Some(snapshots);
+    }
+
+    pub(super) fn snapshot_choice(&self) -> Option<SnapshotChoice> {
+        Some(SnapshotChoice::new(
+            self.snapshots()?,
+            self.spare_snapshots.clone(),
+        ))
     }
 
     pub(super) fn snapshots(&self) -> Option<Arc<Snapshots>> {

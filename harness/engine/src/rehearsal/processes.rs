@@ -36,7 +36,7 @@ use rehearsal_process::ProcessSpec;
 use rehearsal_process::readiness;
 use rehearsal_process::readiness::Cause;
 use rehearsal_process::readiness::Condition;
-use rehearsal_process::snapshot::{SCRATCH_VARIABLE, Snapshots};
+use rehearsal_process::snapshot::SCRATCH_VARIABLE;
 use rehearsal_process::sockets;
 use rehearsal_process::{Driver, Placement};
 use rehearsal_proxy::dependency::Expiry;
@@ -49,6 +49,7 @@ use super::coordinator::{Coordinator, Injector as _};
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use super::process_error::ProcessError;
+use super::snapshot_choice::SnapshotChoice;
 use super::tracking::lifecycles::Lifecycle;
 use super::wiring::Wiring;
 
@@ -63,7 +64,7 @@ struct ProcessesInner {
     logs: PathBuf,
     real_time: bool,
     overrides: Overrides,
-    snapshots: Option<Arc<Snapshots>>,
+    snapshots: Option<SnapshotChoice>,
     slots: Mutex<BTreeMap<(RoleName, u32), Arc<Slot>>>,
 }
 
@@ -81,7 +82,7 @@ impl Processes {
         logs: PathBuf,
         real_time: bool,
         overrides: Overrides,
-        snapshots: Option<Arc<Snapshots>>,
+        snapshots: Option<SnapshotChoice>,
     ) -> Self {
         let slots = Mutex::default();
         Self(Arc::new(ProcessesInner {
@@ -788,12 +789,13 @@ impl Processes {
         coordinator.processes().register(&incarnation, &wiring.gate);
         let may_fork = placement.is_host() && can_be_copied(process);
         let started = match self.0.snapshots.as_ref().filter(|_| may_fork) {
-            Some(snapshots) => {
+            Some(choice) => {
                 if let Some(scratch) = &self.0.dependencies.scratch {
                     spec.environment
                         .insert(SCRATCH_VARIABLE.into(), scratch.path().into());
                 }
-                snapshots.start(spec).await
+                let (snapshots, name) = choice.choose(&incarnation);
+                snapshots.start(name, spec).await
             }
             None => placement.start(spec, &container_settings).await,
         };

@@ -14,8 +14,10 @@ use crate::model::outcome::Outcome;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortcut {
     None,
-    /// A failure needs to be confirmed.
-    Taken,
+    /// The processes were forked, but no wait was fast. A failure needs to be confirmed.
+    Forked,
+    /// A wait was fast. A failure needs to be confirmed.
+    Hurried,
     /// The state has changed after a leap, perhaps only because a live lease or a watchdog has
     /// expired. Even a pass needs to be confirmed (`lease-outlives-long-steps`).
     Decisive,
@@ -63,17 +65,31 @@ impl Confirmations {
     ) -> Outcome {
         let rerun = || weigh(&outcome, rerun());
         match (shortcut, outcome.mark) {
-            (Shortcut::None, _) | (Shortcut::Taken, Mark::Survived | Mark::Unreached) => {
+            (Shortcut::None, _)
+            | (Shortcut::Forked | Shortcut::Hurried, Mark::Survived | Mark::Unreached) => {
                 return outcome;
             }
             // Another test's rerun vouches only for damage, not for a doubtful pass or for an
             // error.
-            (Shortcut::Decisive, _) | (Shortcut::Taken, Mark::Error) => return rerun(),
-            (Shortcut::Taken, _) => {}
+            (Shortcut::Decisive, _) | (Shortcut::Forked | Shortcut::Hurried, Mark::Error) => {
+                return rerun();
+            }
+            (Shortcut::Forked | Shortcut::Hurried, _) => {}
         }
         let mut claimed = claim(&outcome);
         let verdict = {
             let mut verdicts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            // A fast wait can miss the repair of one part alone. Forking cannot, so it is enough that
+            // fresh processes show this damage among more.
+            if shortcut == Shortcut::Forked
+                && outcome.mark.is_failure()
+                && !claimed.0.is_empty()
+                && let Some(wider) = verdicts
+                    .keys()
+                    .find(|(known, _)| known.is_superset(&claimed.0))
+            {
+                claimed = wider.clone();
+            }
             // An error has more ways to recover than a kill, so its rerun serves both.
             claimed.1 |= verdicts.contains_key(&(claimed.0.clone(), true));
             if verdicts
@@ -125,8 +141,11 @@ mod tests {
         let lost = outcome(Kill, "a", &[(Missing, "orders")]);
         let other = outcome(Kill, "b", &[(Missing, "mails")]);
         let failed = outcome(Rejected, "a", &[(Missing, "orders")]);
-        assert_eq!(reruns(&[&lost, &lost], Shortcut::Taken, &lost), 1);
-        assert_eq!(reruns(&[&lost, &other, &failed], Shortcut::Taken, &lost), 3);
+        assert_eq!(reruns(&[&lost, &lost], Shortcut::Hurried, &lost), 1);
+        assert_eq!(
+            reruns(&[&lost, &other, &failed], Shortcut::Hurried, &lost),
+            3
+        );
         assert_eq!(reruns(&[&lost], Shortcut::None, &lost), 0);
     }
 
@@ -134,7 +153,7 @@ mod tests {
     fn a_false_alarm_excuses_no_other_test() {
         let lost = outcome(Kill, "a", &[(Missing, "orders")]);
         assert_eq!(
-            reruns(&[&lost, &lost], Shortcut::Taken, &outcome(Kill, "a", &[])),
+            reruns(&[&lost, &lost], Shortcut::Hurried, &outcome(Kill, "a", &[])),
             2
         );
     }
@@ -142,7 +161,7 @@ mod tests {
     #[test]
     fn a_pass_is_confirmed_only_if_a_leap_may_have_caused_it() {
         let passed = outcome(Kill, "a", &[]);
-        assert_eq!(reruns(&[&passed], Shortcut::Taken, &passed), 0);
+        assert_eq!(reruns(&[&passed], Shortcut::Hurried, &passed), 0);
         assert_eq!(reruns(&[&passed, &passed], Shortcut::Decisive, &passed), 2);
     }
 
@@ -160,5 +179,14 @@ mod tests {
             weighed(Mark::Duplicated, Mark::Inconclusive),
             Mark::Inconclusive
         );
+    }
+
+    #[test]
+    fn wider_damage_confirms_a_test_without_a_fast_wait() {
+        let both = outcome(Kill, "a", &[(Missing, "orders"), (Missing, "mails")]);
+        let one = outcome(Kill, "b", &[(Missing, "mails")]);
+        assert_eq!(reruns(&[&both, &one], Shortcut::Forked, &both), 1);
+        assert_eq!(reruns(&[&both, &one], Shortcut::Hurried, &both), 2);
+        assert_eq!(reruns(&[&one, &both], Shortcut::Forked, &one), 2);
     }
 }

@@ -43,6 +43,8 @@ pub(crate) struct Step {
     pub(crate) holds_message: bool,
     /// Whether the reply also occurs at every start of the process.
     pub(crate) is_startup_reply: bool,
+    /// Whether the point is certain to come before the reply to the submitted request.
+    is_before_reply: bool,
     /// The process's previous point, unless a call that the workload caused changed something in
     /// between.
     follows: Option<CrashPoint>,
@@ -55,7 +57,7 @@ pub(crate) struct Step {
 pub(crate) enum Merge {
     /// Merge all points between two durable changes.
     Fully,
-    /// Also test the last of those points, because the process may reply to its client before it.
+    /// Also test the last of those points, if the process may reply to its client before it.
     ExceptLast,
     /// Merge only the points before and after one call, because the process writes files.
     WithinCalls,
@@ -179,6 +181,28 @@ impl Trace {
         }
     }
 
+    /// Marks the points of `server` that are well before the reply that its client has `accepted`.
+    pub(crate) fn mark_request(
+        &mut self,
+        server: &RoleName,
+        calls: &[AnsweredCall],
+        accepted: Instant,
+    ) {
+        let own = calls.iter().filter(|answered| {
+            answered.call.incarnation.role == *server && answered.answered < accepted
+        });
+        // A call that the server does not await can also finish before the reply has arrived. A whole
+        // further call after it makes that unlikely.
+        let last_start = own.clone().map(|answered| answered.call.began).max();
+        let early: BTreeSet<CallId> = own
+            .filter(|answered| Some(answered.answered) < last_start)
+            .map(|answered| answered.call.id)
+            .collect();
+        for step in &mut self.steps {
+            step.is_before_reply = early.contains(&step.id);
+        }
+    }
+
     /// Keeps the points that `other` has too, and merges only what both allow to be merged.
     pub(crate) fn intersect(mut self, other: &Self) -> Self {
         let mut others: HashMap<_, _> =
@@ -190,6 +214,7 @@ impl Trace {
             };
             step.is_durable |= other.is_durable;
             step.holds_message &= other.holds_message;
+            step.is_before_reply &= other.is_before_reply;
             // A heartbeat falls between the same two calls in both runs only by chance.
             step.follows_idle_write &= other.follows_idle_write;
             step.follows
@@ -250,7 +275,12 @@ impl Trace {
             return groups;
         }
         let split = groups.into_iter().flat_map(|mut group| {
-            let last = (group.len() > 1).then(|| group.split_off(group.len() - 1));
+            let may_have_replied = self
+                .steps
+                .iter()
+                .any(|step| group.last() == Some(&&step.point) && !step.is_before_reply);
+            let last =
+                (group.len() > 1 && may_have_replied).then(|| group.split_off(group.len() - 1));
             std::iter::once(group).chain(last)
         });
         split.collect()
@@ -285,6 +315,7 @@ impl Progress {
             is_from_child: answered.is_from_child,
             holds_message: self.held_messages > 0,
             is_startup_reply: routine.is_startup_reply(answered),
+            is_before_reply: false,
             follows,
             follows_idle_write: std::mem::take(&mut self.has_idle_write),
         }
@@ -407,5 +438,17 @@ mod tests {
             "before A, after A, before B, after B"
         );
         assert_eq!(both.irregular.len(), 2);
+    }
+
+    #[test]
+    fn server_gets_a_second_kill_only_near_its_reply_or_after_it() {
+        let names = ["A", "B", "C", "D"];
+        let mut trace = trace(&names);
+        let calls = calls(&names);
+        trace.mark_request(&"worker".into(), &calls, calls[3].call.began);
+        assert_eq!(
+            tested(&trace, Merge::ExceptLast),
+            "before A, after A, after B, before C, after C, before D, after D"
+        );
     }
 }

@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
 
 use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
+use rehearsal_manifest::Submit;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 use tokio::sync::watch;
 
@@ -123,14 +124,22 @@ impl Behavior {
     pub(crate) fn trace_first_message(&self, workload: &Workload) -> Trace {
         let routine = self.context.routine();
         let generated = &self.baseline.generated_names;
-        let trace = |run: usize| {
-            Trace::new(
-                &workload.runs[run].calls,
-                &routine,
-                generated,
-                (Phase::Work, None),
-                1,
-            )
+        let submit = self
+            .context
+            .manifest()
+            .messages
+            .submit_of(workload.load.kind.as_deref());
+        // A command can go on for a long time after it has got its reply.
+        let server = submit
+            .role()
+            .filter(|_| !matches!(submit, Submit::Command(_)));
+        let trace = |index: usize| {
+            let run = &workload.runs[index];
+            let mut trace = Trace::new(&run.calls, &routine, generated, (Phase::Work, None), 1);
+            if let Some((server, accepted)) = server.zip(run.accepted) {
+                trace.mark_request(server, &run.calls, accepted);
+            }
+            trace
         };
         // A test can rely only on the points that both fault-free runs have reached.
         trace(0).intersect(&trace(1))

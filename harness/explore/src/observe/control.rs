@@ -76,7 +76,7 @@ pub(crate) async fn run_controls(
     loads: &[Load],
 ) -> Result<Controls, ExploreError> {
     let _timer = context.timings.begin(Part::Controls);
-    // The tests have the variant 0, and so can use the snapshots for a second start.
+    // The restart run has the variant of the tests, so that it restarts from the same snapshots.
     let setups = [idle_setup("idle", 1), idle_setup("restart", 0)];
     // A sample can fail to load, which must not take the idle runs with it.
     let first = loads.iter().take(1).filter(|load| !load.is_sample());

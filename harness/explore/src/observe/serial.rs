@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
@@ -49,6 +49,8 @@ pub(crate) struct FaultFree {
     pub(crate) aged: Vec<State>,
     /// The calls that were made for the first message.
     pub(crate) calls: Vec<AnsweredCall>,
+    /// When the client got the reply to its first submission.
+    pub(crate) accepted: Option<Instant>,
     /// The calls that were made for the second one.
     pub(crate) next_calls: Vec<AnsweredCall>,
     /// See [`Serial::late`].
@@ -282,6 +284,7 @@ impl Serial {
                 longest_pause: Duration::ZERO,
             },
             calls: Vec::new(),
+            accepted: None,
             assessment: Assessment::default(),
             leaves_delayed: false,
         };
@@ -347,6 +350,7 @@ impl Serial {
             aged,
             calls: calls.next().unwrap_or_default(),
             next_calls: calls.next().unwrap_or_default(),
+            accepted: client.accepted,
             late: self.late.clone(),
             leaves_delayed: client.leaves_delayed,
             symptoms,
@@ -365,6 +369,8 @@ struct Client<'a> {
     pace: Pace,
     /// The calls for each message so far.
     calls: Vec<Vec<AnsweredCall>>,
+    /// See [`FaultFree::accepted`].
+    accepted: Option<Instant>,
     assessment: Assessment,
     leaves_delayed: bool,
 }
@@ -377,6 +383,7 @@ impl Client<'_> {
         if let Some(rejection) = deployment.submit(number).await? {
             return Ok(Some(rejection));
         }
+        self.accepted.get_or_insert(deployment.now());
         // The pauses show at the first message. The others need to be watched only that long.
         let pause = if self.calls.is_empty() {
             self.run.observe
@@ -478,6 +485,9 @@ impl Client<'_> {
 async fn start(context: &Context, setup: &Setup) -> Result<Deployment, RehearsalError> {
     let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
     plan.set_delivery_order(DeliveryOrder::Serial);
+    if setup.messages == 0 && setup.variant == 0 {
+        context.lend_snapshots(&mut plan);
+    }
     if setup.is_recorded {
         plan.enable_recording();
     }

@@ -31,6 +31,9 @@ use crate::system::deployment::Context;
 /// How often a test runs if its fault does not take effect. The second attempt may use an
 /// equivalent point, and the third allows for bad luck with a call that depends on timing.
 const MAX_ATTEMPTS: u32 = 3;
+/// How many more tests can start for each core while the CPU is idle. A race waits in real time for about
+/// this multiple of the time in which it computes.
+const SPARE_PER_CORE: usize = 4;
 
 /// Each thread has a clone, and all clones share what they learn.
 #[derive(Clone)]
@@ -198,15 +201,27 @@ impl Tester {
             None => Interrupt::is_raised,
         };
         let last_index = tests.iter().map(|(index, _)| *index).max();
-        let pending = tests.into_iter().take_while(move |_| {
-            !self.interrupt.is_raised() && deadline.is_none_or(|end| now() < end)
+        let slots = self.behavior.context.request.jobs;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let spare = spare_slots(slots.get(), cores);
+        let mut pending = tests.into_iter();
+        let mut unused_ids = last_index.unwrap_or_default() + 1..;
+        let tasks = std::iter::from_fn(move || {
+            let is_over = self.interrupt.is_raised() || deadline.is_some_and(|end| now() >= end);
+            // Source lines take longer than a test, so they start before the last tests do.
+            if (is_over || pending.len() <= spare)
+                && let Some(kind) = self.failing_kinds().pop_first()
+            {
+                return Some((unused_ids.next()?, Task::SourceLines(kind)));
+            }
+            if is_over {
+                return None;
+            }
+            pending
+                .next()
+                .map(|(index, test)| (index, Task::Test(Box::new(test))))
         });
-        let tests = pending.map(|(index, test)| (index, Task::Test(Box::new(test))));
-        // The last tests leave cores idle, which can already find the source lines of the findings.
-        let failing_kinds = std::iter::from_fn(|| self.failing_kinds().pop_first());
-        let unused_ids = last_index.unwrap_or_default() + 1..;
-        let sources = unused_ids.zip(failing_kinds.map(Task::SourceLines));
-        let jobs = tests.chain(sources).map(move |(id, task)| {
+        let jobs = tasks.map(move |(id, task)| {
             let tester = self.clone();
             let inspect = inspect.clone();
             (id, move |slot: &Slot| match task {
@@ -217,10 +232,6 @@ impl Tester {
                 }
             })
         });
-        // While tests wait and the CPU is idle, the next ones start.
-        let slots = self.behavior.context.request.jobs;
-        // `--jobs 1` means that two deployments must not run at once.
-        let spare = if slots.get() == 1 { 0 } else { 2 * slots.get() };
         let scheduler = Scheduler::new(slots, spare);
         let results = scheduler.run(jobs, move || {
             on_tick();
@@ -362,10 +373,10 @@ impl Tester {
             let result = trial.run(slot);
             let has_forked = context.has_forked();
             let result = match result {
-                // Forking may have caused the error. `Shortcut::Taken` gets it a rerun on fresh
+                // Forking may have caused the error. `Shortcut::Forked` gets it a rerun on fresh
                 // processes.
                 Err(error) if has_forked => {
-                    return Ok((Outcome::error(test, &error), Shortcut::Taken));
+                    return Ok((Outcome::error(test, &error), Shortcut::Forked));
                 }
                 result => result?,
             };
@@ -397,7 +408,7 @@ impl Tester {
             let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
             if !(is_missed || is_unopposed || needs_follow_up) || is_last {
                 let shortcut = match result.shortcut {
-                    Shortcut::None if has_forked => Shortcut::Taken,
+                    Shortcut::None if has_forked => Shortcut::Forked,
                     shortcut => shortcut,
                 };
                 let mut outcome = self.outcome(test, result);
@@ -486,6 +497,16 @@ impl Tester {
     }
 }
 
+/// Returns how many tests can start besides the `jobs` that the user has allowed.
+fn spare_slots(jobs: usize, cores: usize) -> usize {
+    // `--jobs 1` means that two deployments must not run at once.
+    if jobs == 1 {
+        0
+    } else {
+        SPARE_PER_CORE * jobs.min(cores)
+    }
+}
+
 /// Returns the outcome of a race test whose serial runs ended with `error`.
 fn without_controls(test: &TestCase, error: &ExploreError) -> Outcome {
     let outcome = Outcome::error(test, error);
@@ -497,5 +518,17 @@ fn without_controls(test: &TestCase, error: &ExploreError) -> Outcome {
         mark: Mark::Inconclusive,
         reasons: vec![MarkReason::new(ReasonId::NotReached, reason)],
         ..outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spare_slots_are_limited_by_both_jobs_and_cores() {
+        assert_eq!(spare_slots(1, 16), 0);
+        assert_eq!(spare_slots(2, 16), 8);
+        assert_eq!(spare_slots(16, 2), 8);
     }
 }

@@ -161,7 +161,7 @@ impl<'a> Observed<'a> {
         if self.recovered.is_changed_by_leap() || self.decisive().is_changed_by_leap() {
             Shortcut::Decisive
         } else if self.has_hurried {
-            Shortcut::Taken
+            Shortcut::Hurried
         } else {
             Shortcut::None
         }
@@ -331,6 +331,7 @@ impl<'a> Trial<'a> {
         let mut plan = self.context.plan(load, load.messages + 1, 0);
         if let Some(test) = self.test {
             prepare(test, manifest, &mut plan);
+            self.context.lend_snapshots(&mut plan);
         }
 
         let title = self

@@ -117,6 +117,14 @@ impl Context {
         plan
     }
 
+    /// Spares the `plan` of variant 0 the snapshots for restarts and further instances. This is not for
+    /// a fault-free run, which must share no snapshot with the run that it is compared with.
+    pub(crate) fn lend_snapshots(&self, plan: &mut Plan) {
+        if let Some([_, other]) = &self.snapshots {
+            plan.set_spare_snapshots(Arc::clone(other));
+        }
+    }
+
     /// Starts a deployment that writes its files to the subdirectory `name`.
     pub(crate) async fn start(
         &self,
