@@ -177,6 +177,34 @@ async fn tables_hold_differences_from_template() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn each_ddl_statement_alone_changes_the_schema() {
+    let seed = "create table a (id int); create view v as select 1 n; create type e as enum ('x')";
+    let system = System::with_database("embedded", seed).await;
+    let rehearsal = system.start().await;
+    let url = address(&rehearsal, "db.url");
+    let statements = [
+        "alter table a rename id to n",
+        "alter table a alter n set default 1",
+        "create index i on a (n)",
+        "drop index i",
+        "create or replace view v as select 2 n",
+        "alter type e add value 'y'",
+        "comment on table a is 'c'",
+        "create function f() returns int return 1",
+        "select lo_create(7)",
+        "select lo_put(7, 0, 'x')",
+    ];
+    let mut before = Vec::new();
+    for statement in statements {
+        execute(&url, statement).await.unwrap();
+        let after = store(&rehearsal, "pg_catalog").await.records;
+        assert_ne!(after, before, "{statement}");
+        before = after;
+    }
+    system.close(rehearsal).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn json_null_and_grants_are_differences() {
     let seed = "create domain d as jsonb; create table a (id int, n jsonb);
         insert into a values (1, null), (2, 'null'); create table b as select id, n::d from a;
