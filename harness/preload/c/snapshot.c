@@ -5,6 +5,7 @@
  * socket to the harness.
  */
 #include "clock.h"
+#include "stacks.h"
 
 #include <dirent.h>
 #include <sched.h>
@@ -110,10 +111,20 @@ static void redirect(int stream, const char *path, int flags) {
 
 static const char *next_field(const char *field) { return field + strlen(field) + 1; }
 
+/* Python keeps its own copy of the variables, and may pass that to a child. A path of the library has no
+ * quotes. */
+static void set_variable(const char *name, const char *path) {
+    setenv(name, path, true);
+    static char code[PATH_MAX + 64];
+    snprintf(code, sizeof code, "__import__('os').environ['%s'] = \"%s\"", name, path);
+    run_python(code);
+}
+
 static void join_rehearsal(const char *marker) {
     const char *output = next_field(marker);
     const char *errors = next_field(output);
     const char *clock = next_field(errors);
+    const char *stacks = next_field(clock);
     struct rlimit limit = {parse_number(marker), parse_number(marker)};
     if (setrlimit(RLIMIT_RSS, &limit) < 0) _exit(1);
     redirect(STDOUT_FILENO, output, O_WRONLY);
@@ -121,12 +132,9 @@ static void join_rehearsal(const char *marker) {
     tell(getpid());
     close(channel);
     follow_clock(clock);
-    setenv("REHEARSE_CLOCK", clock, true);
-    /* Python keeps its own copy of the variables, and may pass that to a child. A path of the library
-     * has no quotes. */
-    static char code[PATH_MAX + 64];
-    snprintf(code, sizeof code, "__import__('os').environ['REHEARSE_CLOCK'] = \"%s\"", clock);
-    run_python(code);
+    set_variable("REHEARSE_CLOCK", clock);
+    record_stacks_in(stacks);
+    if (*stacks) set_variable("REHEARSE_STACKS", stacks);
     /* Otherwise the first full collection writes to every object, which copies most of the memory. */
     run_python("__import__('gc').freeze()");
 }

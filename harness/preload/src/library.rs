@@ -14,6 +14,14 @@ const SPECIAL: [char; 7] = [' ', '\t', '\n', ':', '$', '"', '\\'];
 const CONTENT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
 /// The library looks for these two files beside itself.
 const PYTHON_HOOK: &[u8] = include_bytes!("../hooks/snapshot.py");
+pub(crate) const NODE_STACK_HOOK: &str = "stacks.cjs";
+const STACK_HOOKS: [(&str, &[u8]); 2] = [
+    (
+        "sitecustomize.py",
+        include_bytes!("../hooks/sitecustomize.py"),
+    ),
+    (NODE_STACK_HOOK, include_bytes!("../hooks/stacks.cjs")),
+];
 const RUBY_HOOK: &[u8] = include_bytes!("../hooks/snapshot.rb");
 
 /// Environment variables, by name.
@@ -52,6 +60,10 @@ impl Library {
         write(&library.file(), CONTENT, 0o755)?;
         access(&library.file(), AccessFlags::X_OK).map_err(|_| unusable("is mounted `noexec`"))?;
         write(&library.directory.join("snapshot.py"), PYTHON_HOOK, 0o644)?;
+        create_directory(&library.stack_hooks(), 0o755)?;
+        for (file, content) in STACK_HOOKS {
+            write(&library.stack_hooks().join(file), content, 0o644)?;
+        }
         write(&library.directory.join("snapshot.rb"), RUBY_HOOK, 0o644)?;
         create_directory(&library.private_directory(), 0o700)?;
         write(&library.jobs_file(), b"", 0o666)?;
@@ -65,6 +77,12 @@ impl Library {
 
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Returns the directory of the hooks that record stacks. All rehearsals share it, because a process
+    /// can be copied only from a snapshot that has the same variables.
+    pub(crate) fn stack_hooks(&self) -> PathBuf {
+        self.directory.join("hooks")
     }
 
     /// Returns the directory for the files that processes write. Those files let any user write,

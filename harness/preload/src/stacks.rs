@@ -21,13 +21,9 @@ use std::path::PathBuf;
 
 pub use crate::frame::Frame;
 use crate::go::Tables;
+use crate::library::NODE_STACK_HOOK;
 use crate::library::{Library, Variables, append, create_directory, write};
 
-const PYTHON_HOOK: (&str, &str) = (
-    "sitecustomize.py",
-    include_str!("../hooks/sitecustomize.py"),
-);
-const NODE_HOOK: (&str, &str) = ("stacks.cjs", include_str!("../hooks/stacks.cjs"));
 /// The files of the frames that run Python's event loop.
 const EVENT_LOOP: [&str; 2] = ["asyncio/events.py", "asyncio/runners.py"];
 
@@ -73,18 +69,14 @@ struct Write {
 }
 
 impl Recorder {
-    /// Installs the hooks under a `name` that is unique in the run.
+    /// Creates the directory for the stacks, under a `name` that is unique in the run.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn create(library: &Library, name: &str) -> io::Result<Self> {
-        let hooks = library.directory().join(name);
+        let hooks = library.stack_hooks();
         let stacks = library.private_directory().join(name);
-        create_directory(&hooks, 0o755)?;
         create_directory(&stacks, 0o755)?;
-        for (file, content) in [PYTHON_HOOK, NODE_HOOK] {
-            write(&hooks.join(file), content.as_bytes(), 0o644)?;
-        }
         let library = library.clone();
         Ok(Self {
             library,
@@ -120,7 +112,7 @@ impl Recorder {
             append(&mut path, ":", &own);
         }
         variables.insert("PYTHONPATH".into(), path);
-        let hook = self.hooks.join(NODE_HOOK.0);
+        let hook = self.hooks.join(NODE_STACK_HOOK);
         let options = format!("--enable-source-maps --require \"{}\"", hook.display());
         append(
             variables.entry("NODE_OPTIONS".into()).or_default(),
@@ -165,9 +157,7 @@ impl Recorder {
 impl Drop for Recorder {
     fn drop(&mut self) {
         // The run's final cleanup removes the parent directory in any case.
-        for directory in self.directories() {
-            let _ = fs::remove_dir_all(directory);
-        }
+        let _ = fs::remove_dir_all(&self.stacks);
     }
 }
 

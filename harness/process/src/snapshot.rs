@@ -8,7 +8,7 @@
 //! | Sender | Message |
 //! |---|---|
 //! | scout | The PID of each candidate, and 0 when it is finished |
-//! | harness | The marker, standard output, standard error and clock of a copy, each ended by a null byte |
+//! | harness | The marker, standard output, standard error, clock and file for stacks of a copy, each ended by a null byte |
 //! | copy | Its PID, or 0 from the snapshot if there is no copy |
 
 use std::collections::BTreeMap;
@@ -36,6 +36,7 @@ const INTERPRETERS: [&str; 2] = ["python", "ruby"];
 /// The variable that tells a scout the path of the scratch directory.
 pub const SCRATCH_VARIABLE: &str = "REHEARSE_SCOUT_AVOIDS";
 const CLOCK: &str = "REHEARSE_CLOCK";
+const STACKS: &str = "REHEARSE_STACKS";
 /// The variables with this prefix are the harness's own, and differ for each process.
 const OWN_PREFIX: &str = "REHEARSE_";
 /// A scout that leaves no candidate for this long sleeps, or can no longer be copied.
@@ -236,11 +237,17 @@ impl Snapshot {
         let marker = launch.marker?.number();
         let relative = self.family.add(marker, routes.clone());
         let path = |file: &File| format!("/proc/{}/fd/{}", Pid::this(), file.as_raw_fd());
+        let stacks = launch
+            .variables
+            .get(OsStr::new(STACKS))
+            .cloned()
+            .unwrap_or_default();
         let request = format!(
-            "{marker}\0{}\0{}\0{}\0",
+            "{marker}\0{}\0{}\0{}\0{}\0",
             path(&launch.stdout),
             path(&launch.stderr),
-            clock.display()
+            clock.display(),
+            stacks.display()
         );
         let mut slot = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
         let mut channel = slot.take()?;

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
 use rehearsal_manifest::Submit;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::model::error::ExploreError;
 use crate::model::flow::Flow;
@@ -186,8 +186,11 @@ impl Behavior {
         let mut workloads = self.baseline.workloads.values();
         let workload = workloads.find(|workload| workload.load.kind.as_ref() == kind)?;
         let rehearse = || {
-            // A forked process has started without the hooks.
-            let context = self.context.careful();
+            // The hooks need snapshots of their own, which pay off only if several kinds use them.
+            let mut context = self.context.careful();
+            if self.flows.len() > 1 {
+                context.snapshots.clone_from(&self.context.snapshots);
+            }
             slot.block_on(run_with_stacks(&context, &workload.serial(&[1], 0)))
                 .ok()?
         };
@@ -248,6 +251,7 @@ pub(crate) fn new_context(
         timings: Timings::default(),
         housekeeping: Arc::default(),
         has_no_sweeper: false,
+        fresh_starts: Arc::new(Semaphore::new(request.jobs.get())),
     };
     (context, sender)
 }

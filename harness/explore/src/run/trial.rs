@@ -337,6 +337,12 @@ impl<'a> Trial<'a> {
         let title = self
             .test
             .map_or_else(|| format!("control run {}", self.name), TestCase::to_string);
+        let permit = match self.context.stride {
+            Stride::Careful if self.context.request.takes_shortcuts() => {
+                self.context.fresh_starts.acquire().await.ok()
+            }
+            _ => None,
+        };
         let timer = self.context.timings.begin(Part::Start);
         let deployment = self
             .context
@@ -346,6 +352,7 @@ impl<'a> Trial<'a> {
             deployment.pass(2 * TICK).await;
         }
         drop(timer);
+        drop(permit);
         let observed = self.observe(&deployment, slot, with_follow_up).await;
         let mut assessment = Assessment::default();
         let mut differences = Vec::new();

@@ -18,7 +18,7 @@ use rehearsal_engine::rehearsal::{
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::compare::{REPLIES, State};
 use crate::judge::classify::{Rejection, is_refusal, is_retryable};
@@ -66,6 +66,9 @@ pub(crate) struct Context {
     pub(crate) housekeeping: Arc<Housekeeping>,
     /// Whether a careful wait may leap once no work is pending. See [`crate::observe::sweepers`].
     pub(crate) has_no_sweeper: bool,
+    /// Limits the confirmations that are starting. Many can have waited for the same control run, and
+    /// together they could make a heavy process miss its `ready_within`.
+    pub(crate) fresh_starts: Arc<Semaphore>,
 }
 
 impl Context {
