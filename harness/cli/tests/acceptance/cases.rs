@@ -95,7 +95,8 @@ fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) 
         );
         // A failed control run has the same exit code as the finding that a case expects.
         assert!(
-            !printed.contains("even without faults, the system")
+            code != "1"
+                || !printed.contains("even without faults, the system")
                 || script.contains("without faults"),
             "{script}\n{printed}"
         );
