@@ -133,3 +133,7 @@ INTERNAL void republish_wait(void);
 INTERNAL void update_timer(const struct entry *entry);
 INTERNAL void adopt_alarm(void);
 INTERNAL void forget_timers(void);
+
+/* Turns off Nagle's algorithm if `file` is a TCP socket. It keeps a second write in the kernel for 40 ms of
+ * real time. Both peers sleep meanwhile, so the clock would skip to a timeout (`mysql-prepared-autocommit`). */
+INTERNAL void send_at_once(int file);

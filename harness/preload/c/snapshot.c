@@ -250,11 +250,14 @@ static void load_ruby_hook(void) {
 
 int connect(int socket, __CONST_SOCKADDR_ARG address, socklen_t length) {
     end_scouting();
+    send_at_once(socket);
     return NEXT(connect)(socket, address, length);
 }
 
 int listen(int socket, int backlog) {
     end_scouting();
+    /* Each accepted connection inherits this. */
+    send_at_once(socket);
     return NEXT(listen)(socket, backlog);
 }
 

@@ -3,6 +3,8 @@
 #include "clock.h"
 #include "stacks.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/uio.h>
 
 /* Most programs never set a timeout, and their calls need no look at the socket. */
@@ -10,7 +12,16 @@ static atomic_bool has_timeouts;
 
 int setsockopt(int file, int level, int option, const void *value, socklen_t size) {
     if (level == SOL_SOCKET && (option == SO_RCVTIMEO || option == SO_SNDTIMEO)) has_timeouts = true;
-    return NEXT(setsockopt)(file, level, option, value, size);
+    int result = NEXT(setsockopt)(file, level, option, value, size);
+    if (level == IPPROTO_TCP && option == TCP_NODELAY) send_at_once(file);
+    return result;
+}
+
+void send_at_once(int file) {
+    if (!table) return;
+    int saved = errno;
+    NEXT(setsockopt)(file, IPPROTO_TCP, TCP_NODELAY, &(int){true}, sizeof(int));
+    errno = saved;
 }
 
 /* Begins a wait if `file` is a socket with a timeout for `event`. */

@@ -166,7 +166,7 @@ static void forks_without_handlers(void) {
 }
 
 /* Only a write to a TCP socket has its stack recorded. */
-static void writes_to_tcp(void) {
+static int connect_over_tcp(int *server) {
     struct sockaddr_in address = {AF_INET, 0, {htonl(INADDR_LOOPBACK)}};
     int listener = socket(AF_INET, SOCK_STREAM, 0);
     bind(listener, &address, sizeof address);
@@ -174,6 +174,27 @@ static void writes_to_tcp(void) {
     getsockname(listener, &address, &(socklen_t){sizeof address});
     int client = socket(AF_INET, SOCK_STREAM, 0);
     SHOW(connect(client, &address, sizeof address));
+    *server = accept(listener, NULL, NULL);
+    return client;
+}
+
+/* After a few turns, each side delays its acknowledgments, for which a second write would wait. */
+static void writes_twice_in_turn(void) {
+    int ends[2];
+    ends[0] = connect_over_tcp(&ends[1]);
+    for (int turn = 0; turn < 8; turn++) {
+        struct pollfd reader = {ends[1 - turn % 2], POLLIN, 0};
+        for (int count = 0; count < 2; count++) {
+            send(ends[turn % 2], "a", 1, 0);
+            SHOW(poll(&reader, 1, 30000));
+            recv(reader.fd, &(char){0}, 1, 0);
+        }
+    }
+}
+
+static void writes_to_tcp(void) {
+    int server;
+    int client = connect_over_tcp(&server);
     struct iovec part = {"b", 1};
     SHOW(write(client, "a", 1));
     SHOW(writev(client, &part, 1));
@@ -182,7 +203,7 @@ static void writes_to_tcp(void) {
     SHOW(sendmsg(client, &(struct msghdr){.msg_iov = &part, .msg_iovlen = 1}, 0));
     SHOW(dlerror() == NULL);
     char text[6] = {0};
-    SHOW(recv(accept(listener, NULL, NULL), text, 5, MSG_WAITALL));
+    SHOW(recv(server, text, 5, MSG_WAITALL));
     printf(" %s", text);
     shutdown(client, SHUT_WR);
     SHOW(send(client, "e", 1, MSG_NOSIGNAL));
@@ -223,6 +244,7 @@ void check_others(void) {
     check("fork", "handlers", forks_with_handlers);
     check("usleep", "_Fork", forks_without_handlers);
     check("listen connect write writev send sendto sendmsg", "TCP", writes_to_tcp);
+    check("listen connect", "no timeout during a second write", writes_twice_in_turn);
     check("fopen fopen64", "results", opens_files);
     check("stat64", "results", describes_files);
 }
