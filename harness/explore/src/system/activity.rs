@@ -265,9 +265,9 @@ impl Activity<'_> {
         // delivery, so it is not an idle call, and would look like a wait for a lock.
         let is_delayed_poll = move |call: &SurveyedCall| {
             let dependency = &call.normalized.dependency;
-            let mut queues = self.manifest.processes[&call.incarnation.role]
-                .consumes
-                .iter();
+            // A submit command is not among the processes.
+            let process = self.manifest.processes.get(&call.incarnation.role);
+            let mut queues = process.into_iter().flat_map(|process| &process.consumes);
             holder == Some(&call.incarnation)
                 && queues.any(|(broker, _)| broker == dependency)
                 && !self.manifest.protocol_of(dependency).is_database()
@@ -780,5 +780,25 @@ mod tests {
         assert!(is_periodic(5000, 5100));
         assert!(!is_periodic(300, 400));
         assert!(!is_periodic(5000, 9000));
+    }
+
+    #[test]
+    fn submit_command_can_be_the_other_actor() {
+        let command = Incarnation {
+            role: rehearsal_manifest::OPERATOR.into(),
+            ..worker(1, 1)
+        };
+        let held = call("UPDATE", 100).call;
+        let mut calls = started(&[]);
+        calls.set_open(
+            vec![held.clone(), by(command, call("INSERT", 200)).call],
+            at(200),
+        );
+        assert_eq!(
+            ask(&calls, 250, |activity| activity
+                .open_beside(held.id)
+                .count()),
+            1
+        );
     }
 }

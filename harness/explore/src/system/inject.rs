@@ -774,10 +774,11 @@ impl FaultPhase<'_> {
         if deployment.rehearsal().has_lock_waits().await? {
             return Ok(true);
         }
-        let process = &deployment.manifest().processes[&hit.incarnation.role];
+        // A submit command is not among the processes.
+        let process = deployment.manifest().processes.get(&hit.incarnation.role);
         // The request that has enqueued the second job must not pass for that job.
         let lacks_second_job = test.against.is_none()
-            && !process.is_singleton
+            && process.is_some_and(|process| !process.is_singleton)
             && deployment.activity(|activity| activity.has_only_job(&hit.incarnation, hit.at));
         if lacks_second_job && deployment.has_due_job().await? {
             return Ok(false);
