@@ -43,7 +43,7 @@ pub(crate) struct Step {
     pub(crate) holds_message: bool,
     /// Whether the reply also occurs at every start of the process.
     pub(crate) is_startup_reply: bool,
-    /// Whether the point is certain to come before the reply to the submitted request.
+    /// Whether the point came well before the reply to the request. See [`Trace::mark_request`].
     is_before_reply: bool,
     /// The process's previous point, unless a call that the workload caused changed something in
     /// between.

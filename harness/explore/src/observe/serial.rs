@@ -51,7 +51,7 @@ pub(crate) struct FaultFree {
     pub(crate) calls: Vec<AnsweredCall>,
     /// When the client got the reply to its first submission.
     pub(crate) accepted: Option<Instant>,
-    /// The calls that were made for the second one.
+    /// The calls that were made for the second message.
     pub(crate) next_calls: Vec<AnsweredCall>,
     /// See [`Serial::late`].
     pub(crate) late: Vec<(Option<String>, LateWork)>,
@@ -485,6 +485,7 @@ impl Client<'_> {
 async fn start(context: &Context, setup: &Setup) -> Result<Deployment, RehearsalError> {
     let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
     plan.set_delivery_order(DeliveryOrder::Serial);
+    // This is the restart run. It has no workload, so no expected state comes from it.
     if setup.messages == 0 && setup.variant == 0 {
         context.lend_snapshots(&mut plan);
     }

@@ -337,6 +337,7 @@ impl<'a> Trial<'a> {
         let title = self
             .test
             .map_or_else(|| format!("control run {}", self.name), TestCase::to_string);
+        // Careful steps in a run that takes shortcuts mean a confirmation, or `limits.recovery`.
         let permit = match self.context.stride {
             Stride::Careful if self.context.request.takes_shortcuts() => {
                 self.context.fresh_starts.acquire().await.ok()

@@ -120,7 +120,7 @@ impl Context {
         plan
     }
 
-    /// Spares the `plan` of variant 0 the snapshots for restarts and further instances. This is not for
+    /// Lets a `plan` of variant 0 start each role's second process from variant 1's snapshot. This is not for
     /// a fault-free run, which must share no snapshot with the run that it is compared with.
     pub(crate) fn lend_snapshots(&self, plan: &mut Plan) {
         if let Some([_, other]) = &self.snapshots {

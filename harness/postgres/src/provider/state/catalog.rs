@@ -75,7 +75,7 @@ select kind, coalesce(name, ''), coalesce(definition, '') from objects";
 pub(super) type Object = (String, String, String);
 
 /// The catalogs from which [`OBJECTS_SQL`] reads, each with a condition that spares a scan of the rows
-/// of `initdb`.
+/// of `initdb`, whose OIDs are below 16384.
 const SOURCES: [(&str, &str); 16] = [
     ("pg_depend", "classid = 'pg_class'::regclass"),
     ("pg_namespace", "true"),
