@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
 use rehearsal_manifest::Submit;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::model::error::ExploreError;
 use crate::model::flow::Flow;
@@ -24,6 +24,7 @@ use crate::observe::sweepers::housekeeping;
 use crate::plan::{TestPlan, job_of, kinds, merge_kinds};
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
+use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
 
 /// A test does not wait for a library's slower timers, such as its search for stalled jobs. A race would do so
@@ -251,7 +252,7 @@ pub(crate) fn new_context(
         timings: Timings::default(),
         housekeeping: Arc::default(),
         has_no_sweeper: false,
-        fresh_starts: Arc::new(Semaphore::new(request.jobs.get())),
+        starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
     };
     (context, sender)
 }

@@ -4,7 +4,6 @@
 //! for the job or request before it, so no race can affect it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, try_join_all};
@@ -13,11 +12,10 @@ use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::Incarnation;
 use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Passed, Reason, RehearsalError};
 use rehearsal_manifest::{Manifest, Restart};
-use tokio::sync::Semaphore;
 
 use crate::compare::State;
 use crate::judge::classify::{Assessment, Rejection};
-use crate::judge::finish::{Pace, TICK, is_only_delayed};
+use crate::judge::finish::{Pace, is_only_delayed};
 use crate::judge::health::Symptoms;
 use crate::judge::horizon::{Age, horizon};
 use crate::model::error::ExploreError;
@@ -28,7 +26,6 @@ use crate::model::routine::SLOWEST_POLL;
 use crate::observe::late::LateWork;
 use crate::source::TracedCall;
 use crate::system::activity::longest_pause;
-use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
 use crate::system::inject::kill_if_slow_to_exit;
 use crate::system::timings::Part;
@@ -505,27 +502,13 @@ async fn start(context: &Context, setup: &Setup) -> Result<Deployment, Rehearsal
         .map(Deployment::into_control)
 }
 
-async fn wait_for_snapshot(context: &Context) {
-    while !context.has_forked() {
-        sleep(TICK).await;
-    }
-}
-
 /// Starts all deployments, or none.
 pub(crate) async fn start_all(
     context: &Context,
     setups: impl Iterator<Item = Setup>,
 ) -> Result<Vec<Deployment>, RehearsalError> {
-    // Starting more deployments than there are cores can make a heavy process miss `ready_within`.
-    let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-    let cores = Semaphore::new(cores.get());
     let starting = setups.map(async |setup| {
-        // The start of a forked process mostly waits, so it needs no core of its own.
-        let _core = tokio::select! {
-            biased;
-            core = cores.acquire() => core.ok(),
-            () = wait_for_snapshot(context) => None,
-        };
+        let _core = context.starts.admit(|| context.has_forked()).await;
         start(context, &setup).await
     });
     let mut deployments = Vec::new();

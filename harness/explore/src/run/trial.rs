@@ -340,7 +340,7 @@ impl<'a> Trial<'a> {
         // Careful steps in a run that takes shortcuts mean a confirmation, or `limits.recovery`.
         let permit = match self.context.stride {
             Stride::Careful if self.context.request.takes_shortcuts() => {
-                self.context.fresh_starts.acquire().await.ok()
+                self.context.starts.admit(|| false).await
             }
             _ => None,
         };

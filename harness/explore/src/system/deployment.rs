@@ -18,7 +18,7 @@ use rehearsal_engine::rehearsal::{
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 
 use crate::compare::{REPLIES, State};
 use crate::judge::classify::{Rejection, is_refusal, is_retryable};
@@ -33,6 +33,7 @@ use crate::model::request::Request;
 use crate::model::routine::Routine;
 use crate::system::activity::{Activity, Calls};
 use crate::system::clock::{now, sleep, wall_time};
+use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
 
 /// How long the client waits before it submits a rejected message again. Without a delay, its
@@ -66,9 +67,7 @@ pub(crate) struct Context {
     pub(crate) housekeeping: Arc<Housekeeping>,
     /// Whether a careful wait may leap once no work is pending. See [`crate::observe::sweepers`].
     pub(crate) has_no_sweeper: bool,
-    /// Limits the confirmations that are starting. Many can have waited for the same control run, and
-    /// together they could make a heavy process miss its `ready_within`.
-    pub(crate) fresh_starts: Arc<Semaphore>,
+    pub(crate) starts: StartLimit,
 }
 
 impl Context {

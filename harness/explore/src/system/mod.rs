@@ -5,4 +5,5 @@ pub(crate) mod clock;
 pub(crate) mod deployment;
 pub(crate) mod inject;
 pub(crate) mod project_files;
+pub(crate) mod start_limit;
 pub(crate) mod timings;
