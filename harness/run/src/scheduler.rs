@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::spare_cpu::IdleSampler;
 
@@ -227,6 +227,54 @@ pub fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
     Ok(output)
 }
 
+/// Runs `task` on a new thread with a fresh runtime. Dropping the future cancels the task and waits
+/// for its thread, so that no process of the task outlives it.
+///
+/// # Errors
+/// If the thread or its runtime cannot be started.
+pub async fn on_new_thread<T: Send + 'static>(
+    task: impl AsyncFnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let (mut alive, exited) = oneshot::channel();
+    let builder = std::thread::Builder::new().name("rehearsal".to_owned());
+    let handle = builder.spawn(move || {
+        block_on(async {
+            tokio::select! {
+                output = task() => Ok(output),
+                () = alive.closed() => Err(io::ErrorKind::Interrupted.into()),
+            }
+        })?
+    })?;
+    let mut thread = TaskThread {
+        handle: Some(handle),
+        exited,
+    };
+    let _ = (&mut thread.exited).await;
+    let handle = thread
+        .handle
+        .take()
+        .expect("the thread has not been joined");
+    handle
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// The thread of [`on_new_thread`].
+struct TaskThread<T> {
+    handle: Option<JoinHandle<T>>,
+    /// Nothing is sent. The thread closes this channel when it exits, and its owner does so to cancel it.
+    exited: oneshot::Receiver<()>,
+}
+
+impl<T> Drop for TaskThread<T> {
+    fn drop(&mut self) {
+        self.exited.close();
+        if let Some(handle) = self.handle.take() {
+            let _ = handle.join();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -270,5 +318,34 @@ mod tests {
         let results = scheduler.run(jobs, || started.load(Ordering::SeqCst));
         assert_eq!(results.count(), 0);
         assert!(ended.load(Ordering::SeqCst));
+    }
+
+    #[test]
+    fn tasks_on_new_threads_can_block_at_the_same_time() {
+        let (sender, receiver) = channel();
+        let receiving = on_new_thread(async move || receiver.recv_timeout(TICK * 600));
+        let sending = on_new_thread(async move || sender.send(7));
+        let (received, _) = block_on(async { tokio::join!(receiving, sending) }).unwrap();
+        assert_eq!(received.unwrap(), Ok(7));
+    }
+
+    #[test]
+    fn canceled_task_has_released_its_resources() {
+        let resource = Arc::new(());
+        let held = Arc::clone(&resource);
+        let (sender, started) = oneshot::channel();
+        let task = on_new_thread(async move || {
+            sender.send(()).unwrap();
+            std::future::pending::<()>().await;
+            drop(held);
+        });
+        block_on(async {
+            tokio::select! {
+                _ = task => unreachable!("the task never ends"),
+                _ = started => {}
+            }
+        })
+        .unwrap();
+        assert_eq!(Arc::strong_count(&resource), 1);
     }
 }

@@ -23,30 +23,24 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::{AnsweredCall, Reason, RehearsalError};
-use tokio::sync::{Mutex, watch};
+use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
+use rehearsal_run::scheduler::on_new_thread;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::compare::State;
 use crate::judge::finish::{Pace, TICK, poll_interval};
 use crate::judge::health::StackTrace;
-use crate::judge::horizon::{LATE, horizon};
 use crate::model::error::ExploreError;
 use crate::model::fault_kind::FaultKind;
 use crate::model::point::Load;
 use crate::model::routine::{ProcessCalls, Routine};
-use crate::observe::late::LateWork;
-use crate::observe::serial::{
-    FaultFree, Serial, end_all, idle_setup, restart_all, start_all, submit_all,
-};
+use crate::observe::pair::{Aging, AgingRequest, Link, Pair, first_runs};
+use crate::observe::serial::{FaultFree, idle_setup, restart_all, start_all};
 use crate::plan::{job_of, kinds};
 use crate::system::activity::is_started_up;
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
 use crate::system::timings::Part;
-
-/// The search for late work lasts this long even without a sign of any, because a job can wait in a
-/// table that is not declared as a queue. Sweepers that expire finished work come later than this.
-const MIN_SEARCH: Duration = Duration::from_mins(15);
 
 /// The results of the control runs.
 pub(crate) struct Controls {
@@ -128,33 +122,6 @@ pub(crate) fn loads(context: &Context) -> Vec<Load> {
     loads
 }
 
-/// Returns the least that the two fault-free runs of `load` must do.
-fn plain_runs(context: &Context, load: &Load) -> [Serial; 2] {
-    [0, 1].map(|variant| Serial {
-        // One more message shows which values belong to a process.
-        extra: u32::from(variant == 0 && load.messages > 1),
-        ..Serial::new(load, variant, context.manifest().limits.observe)
-    })
-}
-
-/// Like [`plain_runs`], but the runs go on, so that they are also the controls for a follow-up
-/// message and for a race. A message costs far less than a deployment.
-fn first_runs(context: &Context, load: &Load) -> [Serial; 2] {
-    let mut runs = plain_runs(context, load);
-    let request = &context.request;
-    if !request.every
-        && request
-            .fault_kinds
-            .iter()
-            .any(|fault| !fault.stops_process())
-    {
-        // Both runs need the next message. The first needs another, as in `plain_runs`.
-        runs[0].extra = 2;
-        runs[1].extra = 1;
-    }
-    runs
-}
-
 /// `deployments` has the idle run, the restart run and the runs of the first load, in that order.
 /// The caller ends those that are left in it.
 async fn observe(
@@ -171,45 +138,50 @@ async fn observe(
         .iter()
         .flat_map(|deployment| deployment.calls().running.clone());
     let other_starts = RefCell::new(starts.collect());
-    let mut first = Some(deployments.split_off(2)).filter(|first| !first.is_empty());
+    let first = Some(deployments.split_off(2)).filter(|first| !first.is_empty());
+    let (requests, received) = mpsc::unbounded_channel();
+    let (longest_run, seen_length) = watch::channel(context.manifest().limits.observe);
+    let (afterward, seen_afterward) = watch::channel(Vec::new());
+    let link = Link {
+        longest_run,
+        afterward,
+        requests,
+    };
     let observer = Observer {
         context,
         routine,
         idle: &deployments[0],
         restart: &deployments[1],
         started_up,
-        longest_run: Cell::new(context.manifest().limits.observe),
+        longest_run: seen_length,
         learned: RefCell::default(),
         other_starts,
-        aging: Mutex::default(),
+        aging: RefCell::default(),
         rare_calls: RefCell::default(),
-        afterward: RefCell::default(),
-        has_failed: Cell::new(false),
     };
     // The other runs need the routine to tell when they are finished. Without a clock, they cannot
     // get ahead of the idle run, so they need not wait for it.
     if observer.idle.is_skipping() {
         observer.catch_up().await;
     }
-    let workloads = loads
-        .iter()
-        .map(|load| observer.run_load(load, first.take()));
-    // Each load has two deployments.
-    let workloads =
-        futures::stream::iter(workloads).buffered(context.request.jobs.get().div_ceil(2).max(2));
+    let restart_run = async {
+        let states = observer.restart().await;
+        observer.answer(received).await;
+        states
+    };
+    let pairs = run_pairs(context, loads, first, link);
     let (restarted, results) = tokio::select! {
         biased;
         () = observer.keep_learning() => unreachable!("the loop never ends"),
-        done = futures::future::join(observer.restart(), workloads.collect::<Vec<_>>()) => done,
+        done = futures::future::join(restart_run, pairs) => done,
     };
     let mut fault_free = BTreeMap::new();
     let mut failed = Vec::new();
-    for (load, result) in loads.iter().cloned().zip(results) {
+    for (load, result) in results {
         match result {
-            Some(Ok(runs)) => drop(fault_free.insert(load, runs)),
-            Some(Err(error)) if load.is_sample() => failed.push((load, error)),
-            Some(Err(error)) => return Err(ControlError::Workload(error)),
-            None => {}
+            Ok(runs) => drop(fault_free.insert(load, runs)),
+            Err(error) if load.is_sample() => failed.push((load, error)),
+            Err(error) => return Err(ControlError::Workload(error)),
         }
     }
     let mut restarted = restarted?;
@@ -220,6 +192,7 @@ async fn observe(
         restarted.push(observer.restart.state().await?);
     }
     startup.retain(|answered| !context.routine().is_idle_call(&answered.call));
+    let afterward = seen_afterward.borrow().clone();
     Ok(Controls {
         idle,
         restarted,
@@ -228,7 +201,7 @@ async fn observe(
             .flat_map(Deployment::exceptions)
             .collect(),
         startup,
-        afterward: observer.afterward.into_inner(),
+        afterward,
         has_recurring_job: !observer.aging.into_inner().pending.is_empty(),
         fault_free,
         failed,
@@ -240,6 +213,49 @@ async fn observe(
     })
 }
 
+/// Runs the pair of each load, and returns the results in the order of `loads`. No pair starts after
+/// one has failed, unless that is a sample's. `first` has the deployments of the first load, if they
+/// are running.
+async fn run_pairs(
+    context: &Context,
+    loads: &[Load],
+    mut first: Option<Vec<Deployment>>,
+    link: Link,
+) -> Vec<(Load, Result<Vec<FaultFree>, ExploreError>)> {
+    let has_failed = Cell::new(false);
+    let run = async |load: &Load, started: Option<Vec<Deployment>>| {
+        let pair = Pair {
+            context: context.clone(),
+            load: load.clone(),
+            link: link.clone(),
+        };
+        let result = if started.is_some() {
+            // A deployment cannot leave the thread of its proxies.
+            pair.run(started).await
+        } else {
+            on_new_thread(async move || pair.run(None).await)
+                .await
+                .unwrap_or_else(|error| Err(RehearsalError::Thread(error).into()))
+        };
+        if result.is_err() && !load.is_sample() {
+            has_failed.set(true);
+        }
+        (load.clone(), result)
+    };
+    let pairs = loads
+        .iter()
+        .take_while(|_| !has_failed.get())
+        .map(|load| run(load, first.take()));
+    // A pair keeps about half a core busy, because its processes also wait at their start.
+    let width = context.request.jobs.get().saturating_mul(2);
+    let mut results: Vec<_> = futures::stream::iter(pairs)
+        .buffer_unordered(width)
+        .collect()
+        .await;
+    results.sort_by_key(|(load, _)| loads.iter().position(|other| other == load));
+    results
+}
+
 /// Drives the two systems without work beside the fault-free runs.
 struct Observer<'a> {
     context: &'a Context,
@@ -248,29 +264,15 @@ struct Observer<'a> {
     restart: &'a Deployment,
     /// The end of the idle run's startup.
     started_up: Instant,
-    /// How long a fault-free run has taken at most, without its late work.
-    longest_run: Cell<Duration>,
+    /// See [`Link::longest_run`].
+    longest_run: watch::Receiver<Duration>,
     /// The routine that the idle run has shown, and after how long.
     learned: RefCell<(Routine, Duration)>,
     /// The processes of other runs, which confirm the routine.
     other_starts: RefCell<Vec<(Incarnation, ProcessCalls)>>,
-    /// Locks the restart run, which is used to see what time alone causes.
-    aging: Mutex<Aging>,
+    aging: RefCell<Aging>,
     /// See [`Routine::add_rare_calls`].
     rare_calls: RefCell<Vec<AnsweredCall>>,
-    /// See [`Controls::afterward`].
-    afterward: RefCell<Vec<AnsweredCall>>,
-    has_failed: Cell<bool>,
-}
-
-/// What the restart run has done while it skipped time without any message.
-#[derive(Default)]
-struct Aging {
-    /// How much time it has skipped.
-    age: Duration,
-    calls: Vec<AnsweredCall>,
-    /// The work that a system has without any message, such as the next run of a recurring job.
-    pending: Vec<Reason>,
 }
 
 impl Observer<'_> {
@@ -287,10 +289,11 @@ impl Observer<'_> {
 
     /// Lets the idle run get as far as the fault-free runs.
     async fn catch_up(&self) {
+        let longest_run = *self.longest_run.borrow();
         // Every test waits for the calls of the routine, so it must not grow with the number of loads.
-        if self.learned.borrow().1 < self.longest_run.get() {
+        if self.learned.borrow().1 < longest_run {
             self.idle
-                .pass((self.started_up + self.longest_run.get()) - self.idle.now())
+                .pass((self.started_up + longest_run) - self.idle.now())
                 .await;
             self.learn();
         }
@@ -317,8 +320,6 @@ impl Observer<'_> {
 
     /// Returns the states of the restart run.
     async fn restart(&self) -> Result<Vec<State>, RehearsalError> {
-        // Hold the lock throughout, because `find_late_work` skips time in the same deployment.
-        let mut aging = self.aging.lock().await;
         let graceful = self
             .context
             .request
@@ -328,7 +329,8 @@ impl Observer<'_> {
         let mut states = restart_all(self.restart, graceful).await?;
         self.restart.pass(end - self.restart.now()).await;
         states.push(self.restart.state().await?);
-        aging.pending = self.restart.pending().await?;
+        let pending = self.restart.pending().await?;
+        self.aging.borrow_mut().pending = pending;
         self.other_starts
             .borrow_mut()
             .extend(self.restart.calls().running.clone());
@@ -336,145 +338,37 @@ impl Observer<'_> {
         Ok(states)
     }
 
-    /// Returns the two fault-free runs of `load`, or `None` if another load has already failed.
-    async fn run_load(
+    /// Answers the pairs one at a time, until the last one has ended.
+    async fn answer(
         &self,
-        load: &Load,
-        started: Option<Vec<Deployment>>,
-    ) -> Option<Result<Vec<FaultFree>, ExploreError>> {
-        if self.has_failed.get() {
-            return None;
+        mut requests: mpsc::UnboundedReceiver<(AgingRequest, oneshot::Sender<Aging>)>,
+    ) {
+        while let Some((request, sender)) = requests.recv().await {
+            match request {
+                AgingRequest::Report => {}
+                AgingRequest::Reach(age, pace) => self.reach(age, pace).await,
+                AgingRequest::AddRareCalls => {
+                    self.rare_calls.replace(self.aging.borrow().calls.clone());
+                    self.publish();
+                }
+            }
+            let _ = sender.send(self.aging.borrow().clone());
         }
-        let result = self.run_pair(load, started).await;
-        self.has_failed
-            .update(|has_failed| has_failed || result.is_err() && !load.is_sample());
-        Some(result)
     }
 
-    /// Makes the two fault-free runs of `load`, and searches the first for late work. Starts over
-    /// without the optional messages if there is late work, or if those messages may have caused a
-    /// failure.
-    async fn run_pair(
-        &self,
-        load: &Load,
-        started: Option<Vec<Deployment>>,
-    ) -> Result<Vec<FaultFree>, ExploreError> {
-        let context = self.context;
-        let runs = first_runs(context, load);
-        let deployments = match started {
-            Some(deployments) => deployments,
-            None => start_all(context, runs.iter().map(Serial::setup)).await?,
-        };
-        let began = deployments[0].now();
-        let record_length = || {
-            self.longest_run
-                .update(|longest| longest.max(deployments[0].now() - began));
-        };
-        // The idle run follows this length, and has to keep up while these runs are in progress.
-        let keep_recording = async {
-            loop {
-                record_length();
-                sleep(TICK).await;
-            }
-        };
-        let mut results = tokio::select! {
-            () = keep_recording => unreachable!("the loop never ends"),
-            results = submit_all(&deployments, &runs) => results,
-        };
-        record_length();
-        let mut late = None;
-        let mut has_extra_messages = false;
-        if let Ok(finished) = &mut results {
-            finished[0].has_aged = true;
-            has_extra_messages = !finished[1].later.is_empty();
-            let pace = Pace {
-                observe: runs[0].observe,
-                longest_pause: finished[0].longest_pause(context),
-            };
-            match self.find_late_work(&deployments[0], pace, load).await {
-                Ok(found) => late = found,
-                Err(error) => results = Err(error),
-            }
+    /// Skips time in the restart run, unless another pair has already brought it to `age`.
+    async fn reach(&self, age: Duration, pace: Pace) {
+        let missing = age.saturating_sub(self.aging.borrow().age);
+        if missing.is_zero() {
+            return;
         }
-        // By now, the processes have loaded the classes of their jobs too.
-        deployments[1].rehearsal().save_classes().await;
-        let results = end_all(context.manifest(), deployments, results).await;
-        // A failure at an extra message only rules out the tests that need one.
-        if late.is_none() && !(results.is_err() && has_extra_messages) {
-            return results;
-        }
-        let mut runs = plain_runs(context, load);
-        // The first pair's states were read before any late work, so the new pair must wait for it.
-        for run in &mut runs {
-            run.late
-                .extend(late.clone().map(|late| (load.kind.clone(), late)));
-        }
-        let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
-        let results = submit_all(&deployments, &runs).await;
-        end_all(context.manifest(), deployments, results).await
-    }
-
-    /// Skips time after a fault-free run, until its messages cause nothing more.
-    async fn find_late_work(
-        &self,
-        deployment: &Deployment,
-        pace: Pace,
-        load: &Load,
-    ) -> Result<Option<LateWork>, RehearsalError> {
-        let manifest = self.context.manifest();
-        let silent_since = deployment.now();
-        let find = |idle: &[AnsweredCall]| {
-            let mut calls = deployment.calls().answered.clone();
-            // A long wait forgets the frequent calls, so `idle` lacks them.
-            calls.retain(|call| !self.context.routine().is_idle_reply(call));
-            LateWork::find(manifest, &calls, idle, silent_since)
-        };
-        let mut late = None;
-        let mut age = Duration::ZERO;
-        // A sample ends in a declared queue, which shows its delayed jobs.
-        let least_age = if load.is_sample() { LATE } else { MIN_SEARCH };
-        while age < horizon(manifest) && deployment.is_skipping() {
-            // The first rounds are too short for a leap. The later ones double the age.
-            let length = if age < MIN_SEARCH { LATE } else { age };
-            let length = length.min(horizon(manifest).saturating_sub(age));
-            let has_skipped = deployment.skip_until(length, pace, || false).await;
-            age += length;
-            let mut aging = self.aging.lock().await;
-            // The suspected calls may come from time alone. Bring the system without messages to
-            // the same age, to see whether it makes them too.
-            if aging.age < age && find(&aging.calls).is_some() {
-                let earlier_count = self.restart.calls().answered.len();
-                self.restart
-                    .skip_until(age.saturating_sub(aging.age), pace, || false)
-                    .await;
-                aging.age = age;
-                aging
-                    .calls
-                    .extend_from_slice(&self.restart.calls().answered[earlier_count..]);
-            }
-            let previous = std::mem::replace(&mut late, find(&aging.calls));
-            let may_work = deployment
-                .pending()
-                .await?
-                .iter()
-                .any(|reason| !aging.pending.contains(reason))
-                || late.is_none() && deployment.activity(|activity| activity.has_silent_process());
-            // A round without new calls is not enough while a job is pending or a timer may still
-            // fire.
-            if !has_skipped || late == previous && !may_work && age >= least_age {
-                break;
-            }
-        }
-        if late.is_some() {
-            self.rare_calls
-                .replace(self.aging.lock().await.calls.clone());
-            self.publish();
-        } else {
-            let mut calls = deployment.calls().answered.clone();
-            calls.retain(|answered| answered.call.began > silent_since);
-            self.afterward.replace(calls);
-        }
-        Ok(late)
+        let earlier_count = self.restart.calls().answered.len();
+        self.restart.skip_until(missing, pace, || false).await;
+        let mut aging = self.aging.borrow_mut();
+        aging.age = age;
+        aging
+            .calls
+            .extend_from_slice(&self.restart.calls().answered[earlier_count..]);
     }
 }
 

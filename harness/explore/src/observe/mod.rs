@@ -4,6 +4,7 @@ pub(crate) mod baseline;
 pub(crate) mod behavior;
 pub(crate) mod control;
 pub(crate) mod late;
+mod pair;
 pub(crate) mod replay;
 pub(crate) mod serial;
 pub(crate) mod sweepers;
