@@ -76,16 +76,16 @@ impl NormalizedCall {
             .all(|command| command.starts_with("PUBLISH"))
     }
 
-    /// Returns whether the call only sets up or checks a connection, or loads a script. A pool makes such
-    /// calls at any time, on behalf of no job.
+    /// Returns whether the call only sets up or checks a connection, or loads a script or a type. A pool
+    /// makes such calls at any time, on behalf of no job.
     pub fn is_preparation(&self) -> bool {
         let starts_with =
             |text: &str, words: &[&str]| words.contains(&text.split(' ').next().unwrap_or(text));
         match &self.signature {
             // pgx and JDBC check a connection with an empty statement.
-            Signature::Statements(sql) => sql
-                .split("; ")
-                .all(|statement| starts_with(statement, &["", "set", "show"])),
+            Signature::Statements(sql) => sql.split("; ").all(|statement| {
+                starts_with(statement, &["", "set", "show"]) || is_type_lookup(statement)
+            }),
             Signature::Commands(commands) => commands.iter().all(|command| {
                 starts_with(
                     command,
@@ -215,6 +215,13 @@ fn has_call(tokens: &[String]) -> bool {
     }
 }
 
+/// Drivers such as sqlx and asyncpg read PostgreSQL's catalog when a connection first meets a type.
+fn is_type_lookup(statement: &str) -> bool {
+    statement.split(' ').any(|word| matches!(word, "pg_type" | "pg_catalog.pg_type"))
+        // A migration can check for a type in the same block that creates it.
+        && !crate::sql::may_write(statement)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -236,5 +243,16 @@ mod tests {
         ] {
             assert!(!has_call(&tokens(sql)), "{sql}");
         }
+    }
+
+    #[test]
+    fn only_a_read_of_the_type_catalog_is_a_type_lookup() {
+        assert!(is_type_lookup(
+            "select typname from pg_catalog.pg_type where oid = ?"
+        ));
+        assert!(!is_type_lookup("select id from pg_types"));
+        assert!(!is_type_lookup(
+            "with t as (select oid from pg_type where a) insert into seen select * from t"
+        ));
     }
 }
