@@ -892,6 +892,11 @@ fn describe_scenario(event: &Event) -> LineBuilder {
             LineBuilder::new(LineKind::Scenario, Normal, "observation period started")
         }
         Event::Ended { .. } => LineBuilder::new(LineKind::Scenario, Normal, "rehearsal finished"),
+        Event::Kind { summary, .. } => LineBuilder::new(
+            LineKind::Detail,
+            Noise,
+            format!("new kind of call: {summary}"),
+        ),
         _ => LineBuilder::new(LineKind::Detail, Noise, "other event"),
     }
 }
