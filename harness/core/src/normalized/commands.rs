@@ -46,7 +46,7 @@ fn braced(part: &str) -> Option<&str> {
     part.strip_prefix('{')?.strip_suffix('}')
 }
 
-/// Returns whether `part` is an address, binary data, or a random token that has no digits.
+/// Returns whether `part` is an address, binary data, or a random token, even one without digits.
 pub(super) fn is_data(part: &str) -> bool {
     let is_binary = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
     let is_hex = part.len() >= 8 && part.chars().all(|c| c.is_ascii_hexdigit());
@@ -93,16 +93,22 @@ pub fn contains_all(expected: &[String], actual: &[String]) -> bool {
     })
 }
 
-/// Compares two normalized Redis keys, part by part. Parts are separated by `:`. The placeholder
-/// `{}` matches any part, because an ID may have been recognized in only one of the keys.
-fn keys_match(one: &str, other: &str) -> bool {
-    let one: Vec<&str> = one.split(':').collect();
-    let other: Vec<&str> = other.split(':').collect();
-    one.len() == other.len()
-        && one
+/// Compares two normalized Redis keys, part by part. Parts are separated by `:`.
+fn keys_match(expected: &str, actual: &str) -> bool {
+    let expected: Vec<&str> = expected.split(':').collect();
+    let actual: Vec<&str> = actual.split(':').collect();
+    expected.len() == actual.len()
+        && expected
             .iter()
-            .zip(&other)
-            .all(|(one, other)| one == other || braced(one).is_some() || braced(other).is_some())
+            .zip(&actual)
+            .all(|(expected, actual)| parts_match(expected, actual))
+}
+
+fn parts_match(expected: &str, actual: &str) -> bool {
+    // A pattern can name its placeholder, as in `job:{id}`. If the key has braces too, both are hash tags.
+    let is_placeholder = braced(expected).is_some() && braced(actual).is_none();
+    // An ID may have been recognized in only one of the keys.
+    expected == actual || expected == ID || actual == ID || is_placeholder
 }
 
 #[cfg(test)]
@@ -150,5 +156,13 @@ mod tests {
             normalize("GET", ["asynq:{mail}:{17}"]),
             "GET asynq:{mail}:{}"
         );
+    }
+
+    #[test]
+    fn different_hash_tags_do_not_match() {
+        assert!(!keys_match("asynq:{mail}:pending", "asynq:{sms}:pending"));
+        assert!(!keys_match("asynq:servers", "asynq:{sms}"));
+        assert!(keys_match("asynq:{}:pending", "asynq:{sms}:pending"));
+        assert!(keys_match("job:{id}", "job:first"));
     }
 }
