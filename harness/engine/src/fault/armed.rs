@@ -249,7 +249,7 @@ impl Faults {
                 let is_due = match &trigger {
                     Trigger::Total { .. } => true,
                     Trigger::StageReached { times, .. }
-                        if trigger.counts(stage, message)
+                        if trigger.matches(stage, message)
                             && !(late && trigger.accepts_any_message()) =>
                     {
                         armed.trigger_hits += 1;

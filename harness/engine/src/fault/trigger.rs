@@ -88,6 +88,7 @@ impl Trigger {
                     value,
                 });
             }
+            // A duration can have a space too, as in `2 seconds`.
             return match rehearsal_core::duration::parse(text).ok() {
                 Some(time) => Ok(Self::Time(time)),
                 None => Err(unknown_name(total, names)),
@@ -96,7 +97,8 @@ impl Trigger {
         if let Ok(time) = rehearsal_core::duration::parse(text) {
             return Ok(Self::Time(time));
         }
-        let (rest, times) = match text.rsplit_once(", ") {
+        // The stage can be a call pattern in quotes, which can contain a comma or the word `of`.
+        let (rest, times) = match text.rsplit_once(", ").filter(|(_, end)| !end.contains('"')) {
             Some((rest, times)) => {
                 let count = times
                     .strip_suffix(" times")
@@ -110,7 +112,7 @@ impl Trigger {
             }
             None => (text, 1),
         };
-        // A call pattern in quotes can contain the word `of`.
+
         let (stage, message) = match rest.rsplit_once(" of ").filter(|_| !rest.ends_with('"')) {
             Some((stage, message)) => (stage, Some(MessageName::new(message))),
             None => (rest, None),
@@ -138,7 +140,7 @@ impl Trigger {
     }
 
     /// Returns whether the trigger matches this stage and message.
-    pub fn counts(&self, reached: &StageName, hit_message: Option<&MessageName>) -> bool {
+    pub fn matches(&self, reached: &StageName, hit_message: Option<&MessageName>) -> bool {
         match self {
             Self::StageReached { stage, message, .. } => {
                 stage == reached && (message.is_none() || message.as_ref() == hit_message)
@@ -197,7 +199,11 @@ mod tests {
 
     fn names() -> TriggerNames {
         TriggerNames {
-            stages: vec!["processing".into(), "paused".into()],
+            stages: vec![
+                "processing".into(),
+                "paused".into(),
+                "\"select a, b\"".into(),
+            ],
             totals: vec!["completed".to_owned(), "quarantined".to_owned()],
         }
     }
@@ -211,6 +217,8 @@ mod tests {
             "processing",
             "paused, 2 times",
             "processing of M3, 4 times",
+            "\"select a, b\"",
+            "\"select a, b\" of M3, 2 times",
             "5 calls",
             "1 call",
             "2s",
@@ -241,8 +249,8 @@ mod tests {
         let third = Trigger::parse("processing of M3", &names()).unwrap();
         let stage = StageName::new("processing");
         let message = MessageName::new("M3");
-        assert!(any.counts(&stage, None) && any.counts(&stage, Some(&message)));
-        assert!(third.counts(&stage, Some(&message)));
-        assert!(!third.counts(&stage, None) && !third.counts(&"paused".into(), Some(&message)));
+        assert!(any.matches(&stage, None) && any.matches(&stage, Some(&message)));
+        assert!(third.matches(&stage, Some(&message)));
+        assert!(!third.matches(&stage, None) && !third.matches(&"paused".into(), Some(&message)));
     }
 }
