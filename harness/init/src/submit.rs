@@ -38,12 +38,12 @@ pub(super) fn add(
         [process @ .., method, path] if process.len() < 2 && path.starts_with('/') => {
             let index = match process.first() {
                 Some(name) => Some(named_process(draft, name)?),
-                None => guess_api(draft),
+                None => choose_api(draft),
             };
             let name = index.map_or("api", |index| &draft.processes[index].name);
             let line = format!("{method} {path}");
             let headers = parse_headers(headers)?;
-            draft.submit = request(name, &line, [headers.as_ref(), body.as_ref()]);
+            draft.submit = request(name, &line, headers.as_ref(), body.as_ref());
             if let Some(index) = index {
                 listen::make_entry_point(draft, index);
             }
@@ -55,7 +55,7 @@ pub(super) fn add(
             ));
         }
         [queue] => {
-            let queue = find_queue(draft, queue)?;
+            let queue = find_or_declare_queue(draft, queue)?;
             draft.submit = to_queue(&queue, body);
         }
         _ => {
@@ -70,48 +70,49 @@ pub(super) fn add(
     Ok(())
 }
 
-/// Submits to the only queue if that is safe to assume, and otherwise leaves a gap. A guessed
-/// request would not be safe, because a redirect to a login page counts as an accepted message.
+/// Submits to the only queue if that is safe to assume. Otherwise writes an example, and marks it as
+/// a gap that the user must fill. A request is always a gap, because a wrong one can seem to work: a
+/// redirect to a login page counts as an accepted message.
 fn suggest(draft: &mut Draft) {
-    let api = guess_api(draft);
-    // Harvested requests need a process to go to. Only these names leave no doubt that one listens.
-    if let Some(index) =
-        api.filter(|index| ["api", "web"].contains(&draft.processes[*index].name.as_str()))
-    {
-        listen::make_entry_point(draft, index);
-    }
-    let api = api.map(|index| &draft.processes[index]);
-    let api = api.filter(|process| process.listens.is_some());
     let has_library = draft
         .dependencies
         .iter()
         .any(|dependency| dependency.uses.is_some());
     let queues = queues(draft);
-    let edit;
-    (draft.submit, edit) = match (api, queues.first()) {
-        (Some(api), _) => {
-            let body = json!({ "id": "${message.key}" });
-            let submit = request(&api.name, "POST /path", [None, Some(&body)]);
-            (submit, "the request that starts a job")
+    let missing = if let Some(api) = choose_listening_api(draft) {
+        let body = json!({ "id": "${message.key}" });
+        draft.submit = request(&api, "POST /path", None, Some(&body));
+        "the request that starts a job"
+    } else if let Some(queue) = queues.first()
+        && !has_library
+    {
+        // A library would expect its own format instead of this plain body.
+        draft.submit = to_queue(queue, None);
+        if queues.len() == 1 {
+            return;
         }
-        (None, Some(queue)) if !has_library => {
-            draft.submit = to_queue(queue, None);
-            if queues.len() == 1 {
-                return;
-            }
-            (to_queue(queue, None), "the queue and the body of a job")
-        }
-        _ => (
-            command(
-                draft,
-                vec!["./enqueue".to_owned(), "${message.key}".to_owned()],
-            ),
-            "a command that enqueues one job",
-        ),
+        "the queue and the body of a job"
+    } else {
+        draft.submit = command(
+            draft,
+            vec!["./enqueue".to_owned(), "${message.key}".to_owned()],
+        );
+        "a command that enqueues one job"
     };
     draft.submit_gap = Some(format!(
-        "run `rehearse harvest`, or replace `messages.submit` with {edit}"
+        "run `rehearse harvest`, or replace `messages.submit` with {missing}"
     ));
+}
+
+/// Like [`choose_api`], but returns the name of the process, and only if it listens.
+fn choose_listening_api(draft: &mut Draft) -> Option<String> {
+    let index = choose_api(draft)?;
+    // Harvested requests need a process to go to. Only these names leave no doubt that one listens.
+    if ["api", "web"].contains(&draft.processes[index].name.as_str()) {
+        listen::make_entry_point(draft, index);
+    }
+    let process = &draft.processes[index];
+    process.listens.is_some().then(|| process.name.clone())
 }
 
 /// Returns a submit command that has the variables of the worker.
@@ -134,8 +135,9 @@ fn named_process(draft: &Draft, name: &str) -> Result<usize, InitError> {
     })
 }
 
-/// Returns the process that most likely serves the API.
-fn guess_api(draft: &mut Draft) -> Option<usize> {
+/// Returns the process that most likely serves the API. Asks the user to check a tie.
+fn choose_api(draft: &mut Draft) -> Option<usize> {
+    // The lowest rank wins.
     let rank = |process: &Process| {
         let word = API_WORDS
             .iter()
@@ -155,7 +157,7 @@ fn guess_api(draft: &mut Draft) -> Option<usize> {
     ranked.sort_unstable();
     if let [(first, index), (second, _), ..] = ranked.as_slice()
         && first == second
-        && !first.1
+        && draft.processes[*index].listens.is_some()
     {
         draft.processes[*index].todos.push(Todo::Check(
             "several processes listen, and `messages.submit` uses this one".to_owned(),
@@ -165,16 +167,30 @@ fn guess_api(draft: &mut Draft) -> Option<usize> {
 }
 
 /// Returns the queue as `dependency/queue`. Declares it if only one dependency can have it.
-fn find_queue(draft: &mut Draft, name: &str) -> Result<String, InitError> {
+fn find_or_declare_queue(draft: &mut Draft, name: &str) -> Result<String, InitError> {
     let known = queues(draft);
     let has_name = |queue: &&String| *queue == name || queue.ends_with(&format!("/{name}"));
-    if let Some(queue) = known.iter().find(has_name) {
-        return Ok(queue.clone());
+    let matching: Vec<&str> = known.iter().filter(has_name).map(String::as_str).collect();
+    match matching[..] {
+        [] => {}
+        [queue] => return Ok(queue.to_owned()),
+        _ => {
+            return Err(InitError::new(
+                format!("several dependencies have the queue `{name}` in `--submit`"),
+                format!("use one of: {}", matching.join(", ")),
+            ));
+        }
     }
     let brokers = draft.dependencies.iter_mut();
     let mut brokers = brokers
         .filter(|dependency| ["sqs", "redis", "amqp", "kafka"].contains(&dependency.protocol));
-    if let (Some(broker), None, true) = (brokers.next(), brokers.next(), known.is_empty()) {
+    if known.is_empty()
+        && let Some(broker) = brokers.next()
+        && brokers.next().is_none()
+    {
+        let name = name
+            .strip_prefix(&format!("{}/", broker.name))
+            .unwrap_or(name);
         broker.queues.insert(name.to_owned());
         return Ok(format!("{}/{}", broker.name, broker.queue_name(name)));
     }
@@ -203,7 +219,7 @@ fn parse_headers(headers: &[String]) -> Result<Option<Value>, InitError> {
     Ok((!members.is_empty()).then_some(Value::Object(members)))
 }
 
-fn request(process: &str, request: &str, [headers, body]: [Option<&Value>; 2]) -> Submit {
+fn request(process: &str, request: &str, headers: Option<&Value>, body: Option<&Value>) -> Submit {
     let parts = [("headers", headers), ("body", body)];
     let parts = parts.map(|(key, value)| Some(format!(", {key}: {}", to_flow_yaml(value?))));
     let parts: String = parts.into_iter().flatten().collect();
@@ -247,5 +263,31 @@ fn to_flow_yaml(value: &Value) -> String {
         }
         Value::String(text) => quoted(text),
         other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queue_is_declared_without_its_dependency() {
+        let mut draft = Draft::default();
+        draft.find_or_add("redis");
+        assert_eq!(
+            find_or_declare_queue(&mut draft, "redis/jobs").unwrap(),
+            "redis/jobs"
+        );
+    }
+
+    #[test]
+    fn queue_of_two_brokers_needs_its_dependency() {
+        let mut draft = Draft::default();
+        for protocol in ["redis", "amqp"] {
+            let index = draft.find_or_add(protocol);
+            draft.dependencies[index].queues.insert("jobs".to_owned());
+        }
+        assert!(find_or_declare_queue(&mut draft, "jobs").is_err());
+        assert!(find_or_declare_queue(&mut draft, "redis/jobs").is_ok());
     }
 }
