@@ -159,7 +159,7 @@ fn run(
         .iter()
         .map(|finding| finding.tests[0].kind.clone())
         .collect();
-    behavior.find_sources(&mut plan, &failing, interrupt);
+    behavior.attach_sources(&mut plan, &failing, interrupt);
     run.log.save_plan(&plan)?;
     Ok(Exploration {
         interrupted: interrupt.is_raised() && run.outcomes.len() < run.total,

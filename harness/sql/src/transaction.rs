@@ -1,4 +1,11 @@
 //! Tracks the statements of a session's transaction and determines when they become durable.
+//!
+//! A proxy reports each statement with `on_completed`, and then the end of the reply with `on_ready`.
+//! The terms are PostgreSQL's, into which the MySQL proxy translates:
+//!
+//! - A *command tag*, such as `UPDATE 3`, is the server's summary of a finished statement.
+//! - A *portal* is a running statement whose rows the client can fetch in parts.
+//! - A *`Sync`* ends a batch of statements, and commits them unless a `BEGIN` is open.
 
 use rehearsal_core::sql::StatementKind;
 
@@ -31,7 +38,7 @@ pub struct Transaction {
 #[derive(Debug)]
 struct Savepoint {
     name: String,
-    executed: usize,
+    statement_count: usize,
     tables: TableNames,
 }
 
@@ -64,7 +71,7 @@ impl Transaction {
     pub fn statements(&mut self) -> Statements {
         let new = &self.executed[self.shared.len()..];
         self.shared
-            .extend(new.iter().map(|executed| executed.statement.clone()));
+            .extend(new.iter().map(|execution| execution.statement.clone()));
         self.shared.clone()
     }
 
@@ -114,8 +121,8 @@ impl Transaction {
 
     /// Records a completed statement. For a `COMMIT`, appends the transaction's statements to
     /// `durable`.
-    pub fn on_completed(&mut self, executed: Execution, tag: &str, durable: &mut Vec<Statement>) {
-        match executed.kind {
+    pub fn on_completed(&mut self, execution: Execution, tag: &str, durable: &mut Vec<Statement>) {
+        match execution.kind {
             // The server answers a `COMMIT` with the command tag `COMMIT` if it committed, and with
             // `ROLLBACK` if the transaction had already failed.
             StatementKind::Commit { .. } => {
@@ -125,12 +132,13 @@ impl Transaction {
                     self.roll_back();
                 }
             }
+            // If the `PREPARE` has succeeded, `take_prepared` has already removed the statements.
             StatementKind::Rollback { .. } | StatementKind::PrepareTransaction(_) => {
                 self.roll_back();
             }
             StatementKind::Savepoint(name) => self.savepoints.push(Savepoint {
                 name,
-                executed: self.executed.len(),
+                statement_count: self.executed.len(),
                 tables: self.tables.clone(),
             }),
             StatementKind::Release(name) => {
@@ -140,40 +148,41 @@ impl Transaction {
             }
             StatementKind::RollbackTo(name) => {
                 if let Some(at) = self.savepoint(&name) {
-                    self.truncate(self.savepoints[at].executed);
+                    self.truncate(self.savepoints[at].statement_count);
                     self.tables.clone_from(&self.savepoints[at].tables);
                     self.savepoints.truncate(at + 1);
                 }
             }
             StatementKind::Begin => {}
-            _ => self.push(executed, tag),
+            _ => self.push(execution, Some(tag)),
         }
     }
 
     /// Records that the client fetched only some of a statement's result rows. The statement has
     /// already taken effect, but the server does not send the command tag until the client has
     /// fetched the last row.
-    pub fn suspended(&mut self, executed: Execution) {
-        match self.find_suspended(&executed) {
+    pub fn on_suspended(&mut self, execution: Execution) {
+        match self.reopen_suspended(&execution) {
             Some(earlier) => {
-                earlier.returned += executed.returned;
-                earlier.statement.add_returned(&executed.statement);
+                earlier.returned += execution.returned;
+                earlier.statement.add_returned(&execution.statement);
             }
-            None => self.push(executed, ""),
+            None => self.push(execution, None),
         }
     }
 
-    fn push(&mut self, mut executed: Execution, tag: &str) {
-        let row_count = rows_written(tag, &executed.kind);
-        if let Some(earlier) = self.find_suspended(&executed) {
+    /// Adds a statement, or completes a suspended one. A statement without a `tag` is suspended.
+    fn push(&mut self, mut execution: Execution, tag: Option<&str>) {
+        let row_count = tag.and_then(|tag| rows_written(tag, &execution.kind));
+        if let Some(earlier) = self.reopen_suspended(&execution) {
             earlier.statement.row_count = row_count.map(|rows| rows + earlier.returned);
-            earlier.statement.add_returned(&executed.statement);
+            earlier.statement.add_returned(&execution.statement);
             earlier.portal = None;
             let all = &self.executed;
             self.suspended.retain(|&at| all[at].portal.is_some());
             return;
         }
-        match &executed.kind {
+        match &execution.kind {
             StatementKind::CreateTemporary { name, until_commit } => {
                 self.tables.create(name, *until_commit);
             }
@@ -190,28 +199,29 @@ impl Transaction {
             StatementKind::ResetSearchPath => self.tables.reset_schema(),
             _ => {}
         }
-        executed.statement.row_count = row_count;
-        executed.statement.is_empty = tag.ends_with(" 0");
+        execution.statement.row_count = row_count;
+        execution.statement.is_empty = tag.is_some_and(|tag| tag.ends_with(" 0"));
         if let Some(resolution) = self.tables.resolution() {
-            executed.statement.sql = executed.statement.sql.in_session(resolution);
+            execution.statement.sql = execution.statement.sql.in_session(resolution);
         }
         // A command tag means that the statement is complete. The client cannot fetch more rows
         // from its portal, so forget the portal's name.
-        if !tag.is_empty() {
-            executed.portal = None;
+        if tag.is_some() {
+            execution.portal = None;
         }
-        if executed.portal.is_some() {
+        if execution.portal.is_some() {
             self.suspended.push(self.executed.len());
         }
-        self.executed.push(executed);
+        self.executed.push(execution);
     }
 
-    /// If `executed` continues a suspended statement, returns that statement. The two then have the
+    /// If `execution` continues a suspended statement, returns that statement. The two then have the
     /// same portal name.
-    fn find_suspended(&mut self, executed: &Execution) -> Option<&mut Execution> {
-        let portal = executed.portal.as_ref()?;
+    fn reopen_suspended(&mut self, execution: &Execution) -> Option<&mut Execution> {
+        let portal = execution.portal.as_ref()?;
         let mut indexes = self.suspended.iter().copied();
         let at = indexes.rfind(|&at| self.executed[at].portal.as_ref() == Some(portal))?;
+        // The caller changes the statement, so its copy is out of date.
         self.shared.truncate(at);
         self.executed.get_mut(at)
     }
@@ -254,7 +264,7 @@ impl Transaction {
         let mut executed = std::mem::take(&mut self.executed);
         self.truncate(0);
         net_writes::discount_removed_rows(&mut executed);
-        executed.into_iter().map(|executed| executed.statement)
+        executed.into_iter().map(|execution| execution.statement)
     }
 
     fn roll_back(&mut self) {

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::api_error::{ApiError, ErrorCode};
 
+/// SQS allows a visibility timeout of 12 hours.
+pub(crate) const MAX_VISIBILITY_SECONDS: u32 = 43_200;
+
 /// The configurable attributes of a queue. Durations are in seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {
@@ -153,7 +156,9 @@ impl Settings {
             "MaximumMessageSize" => self.max_size = number(name, value, 1_024..=1_048_576)?,
             "MessageRetentionPeriod" => self.retention = number(name, value, 60..=1_209_600)?,
             "ReceiveMessageWaitTimeSeconds" => self.wait = number(name, value, 0..=20)?,
-            "VisibilityTimeout" => self.visibility = number(name, value, 0..=43_200)?,
+            "VisibilityTimeout" => {
+                self.visibility = number(name, value, 0..=MAX_VISIBILITY_SECONDS)?
+            }
             "KmsDataKeyReusePeriodSeconds" => self.kms_reuse = number(name, value, 60..=86_400)?,
             "KmsMasterKeyId" => self.kms_key = non_empty(value),
             "SqsManagedSseEnabled" => self.managed_encryption = flag(name, value)?,

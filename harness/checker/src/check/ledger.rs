@@ -231,7 +231,7 @@ impl Ledger {
                     message_id: message_id.clone(),
                     deleter: caller.incarnation().cloned(),
                 };
-                if *kept == Some(false) || !self.is_stale_delete(&deletion, receipt) {
+                if *kept == Some(false) || !self.record_if_stale(&deletion, receipt) {
                     self.on_deleted(message.as_ref(), deletion);
                 }
             }
@@ -314,8 +314,8 @@ impl Ledger {
 
     /// Returns whether `deletion` had no effect because its `receipt` was out of date. That is the
     /// case if the queue delivered the message again, with a new receipt, before the deletion
-    /// started.
-    fn is_stale_delete(&mut self, deletion: &Deletion, receipt: &str) -> bool {
+    /// started. Any outdated receipt also marks its message as uncertain.
+    fn record_if_stale(&mut self, deletion: &Deletion, receipt: &str) -> bool {
         let Some(id) = &deletion.message_id else {
             return false;
         };

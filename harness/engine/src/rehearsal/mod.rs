@@ -363,7 +363,7 @@ impl Rehearsal {
             self.coordinator.calls().ignore_events();
         }
         if plan.finds_children() {
-            self.coordinator.call_survey().find_children();
+            self.coordinator.call_survey().enable_child_tracking();
         }
         self.coordinator
             .deliveries()
@@ -528,8 +528,8 @@ impl Rehearsal {
     }
 
     /// Disables every fault except outages and partitions.
-    pub fn disarm_all(&mut self) {
-        self.coordinator.faults().disarm_all();
+    pub fn end_call_faults(&mut self) {
+        self.coordinator.faults().end_call_faults();
     }
 
     /// Stops every instance of a role. Sends SIGTERM, and then SIGKILL if the instance has not
@@ -643,7 +643,7 @@ impl Rehearsal {
     /// resources. Cleanup errors are recorded in the history.
     pub async fn end(&mut self) {
         self.coordinator.call_survey().report_untriggered_faults();
-        self.coordinator.faults().disarm_all();
+        self.coordinator.faults().end_call_faults();
         // The cleanup of a process waits until every server is up, so the outages must end first.
         self.coordinator.faults().end_outages(None).await;
 

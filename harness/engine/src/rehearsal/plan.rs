@@ -249,7 +249,7 @@ impl Plan {
     }
 
     /// Makes the survey record which calls come from a child process.
-    pub fn find_children(&mut self) {
+    pub fn enable_child_tracking(&mut self) {
         self.finds_children = true;
     }
 

@@ -352,7 +352,7 @@ impl Restarts {
     }
 
     /// Records the processes that run now, and returns whether too many have started.
-    fn is_crash_loop(&mut self, running: Vec<Pid>) -> bool {
+    fn record_and_check_loop(&mut self, running: Vec<Pid>) -> bool {
         self.seen.extend(running);
         self.seen.len() - self.initial > MAX_RESTARTS
     }
@@ -481,7 +481,10 @@ impl LongWait<'_> {
 impl System for LongWait<'_> {
     fn processes(&mut self) -> Option<Vec<i32>> {
         // A process that crashes at once never sleeps, so this cannot wait for the next step.
-        if self.options.pause.is_some() && self.restarts.is_crash_loop(self.keeper.processes.ids())
+        if self.options.pause.is_some()
+            && self
+                .restarts
+                .record_and_check_loop(self.keeper.processes.ids())
         {
             self.crash_loop.notify_one();
             return None;
@@ -559,10 +562,10 @@ mod tests {
         let fleet: Vec<Pid> = (100..150).map(Pid::from_raw).collect();
         let mut restarts = Restarts::new(fleet.clone());
         for crashing in (1..).take(MAX_RESTARTS) {
-            assert!(!restarts.is_crash_loop(fleet.clone()));
-            assert!(!restarts.is_crash_loop(vec![Pid::from_raw(crashing)]));
+            assert!(!restarts.record_and_check_loop(fleet.clone()));
+            assert!(!restarts.record_and_check_loop(vec![Pid::from_raw(crashing)]));
         }
-        assert!(restarts.is_crash_loop(vec![Pid::from_raw(99)]));
+        assert!(restarts.record_and_check_loop(vec![Pid::from_raw(99)]));
     }
 
     #[test]

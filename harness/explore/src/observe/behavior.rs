@@ -201,7 +201,7 @@ impl Behavior {
     }
 
     /// Finds the source lines of the flows of `kinds`. A failure only loses those lines.
-    pub(crate) fn find_sources(
+    pub(crate) fn attach_sources(
         self: &Arc<Self>,
         plan: &mut TestPlan,
         kinds: &[Option<String>],

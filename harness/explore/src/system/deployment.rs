@@ -114,7 +114,7 @@ impl Context {
             plan.enable_clock();
         }
         if self.request.fault_kinds.contains(&FaultKind::KillChild) {
-            plan.find_children();
+            plan.enable_child_tracking();
         }
         plan
     }

@@ -135,7 +135,7 @@ impl<W> StepLibrary<W> {
             checks: self.checks,
             equivalents: self.equivalents,
         };
-        compiled.find_duplicates(&mut errors);
+        compiled.report_duplicates(&mut errors);
         if errors.is_empty() {
             Ok(compiled)
         } else {
@@ -384,7 +384,7 @@ impl<W> CompiledLibrary<W> {
 
     /// Reports duplicate expressions. Steps that were created with [`Step::custom`] are skipped. If
     /// such a step overlaps with another, the error is reported only when a feature uses the step.
-    fn find_duplicates(&self, errors: &mut Vec<DefinitionError>) {
+    fn report_duplicates(&self, errors: &mut Vec<DefinitionError>) {
         for (position, matcher) in self.matchers.iter().enumerate() {
             let step = &self.steps[matcher.step];
             if step.regex.is_some() {

@@ -26,6 +26,7 @@ pub(super) fn missing(
         else {
             continue;
         };
+        // For each method and path, the idempotency header of each request.
         let mut requests: BTreeMap<(String, String), Vec<Option<String>>> = BTreeMap::new();
         for run in runs {
             for recorded in run.calls_to(name) {
@@ -36,6 +37,7 @@ pub(super) fn missing(
                     (route.method == "*" || route.method.eq_ignore_ascii_case(&request.method))
                         && match_path(&route.path, &request.path).is_some()
                 });
+                // A call without a role comes from the harness, not from the system.
                 if known || ObservedRun::role(recorded).is_none() {
                     continue;
                 }
@@ -73,6 +75,7 @@ fn pattern(run: &ObservedRun, path: &str) -> String {
 /// `headers` has the name of each request's idempotency header, if it has one.
 fn route_yaml(method: &str, path: &str, headers: Vec<Option<String>>) -> String {
     let mut parts = vec![format!("on: {}", request_yaml(method, path))];
+    // The route is idempotent only if every request has such a header.
     let headers: Option<Vec<String>> = headers.into_iter().collect();
     if let Some([header, ..]) = headers.as_deref().filter(|_| !http::is_read_only(method)) {
         parts.push(format!("idempotency: {{ header: {header} }}"));

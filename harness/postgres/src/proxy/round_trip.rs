@@ -327,7 +327,7 @@ impl RoundTrip {
                 let suspended = tag == b's';
                 if let (Some(Step::Execute(mut execution)), true) = (self.advance(), suspended) {
                     execution.statement.returned = self.take_kept();
-                    session.transaction.suspended(execution);
+                    session.transaction.on_suspended(execution);
                 }
             }
             (b't', Some(Step::DescribeStatement(name))) => {

@@ -219,7 +219,7 @@ pub(super) fn recoveries() -> Vec<Step> {
             .doc("Disables all faults except outages and partitions.")
             .example("When all faults are cleared")
             .run(async |world: &mut ScenarioWorld| {
-                world.running().await?.disarm_all();
+                world.running().await?.end_call_faults();
                 Ok(())
             }),
     ]

@@ -165,8 +165,8 @@ fn suspended_portal_is_one_statement() {
         returned: 1,
         ..executed("insert")
     };
-    transaction.suspended(part());
-    transaction.suspended(part());
+    transaction.on_suspended(part());
+    transaction.on_suspended(part());
     transaction.on_completed(part(), "INSERT 0 1", &mut durable);
     transaction.on_completed(part(), "INSERT 0 0", &mut durable);
     transaction.on_ready(Idle, false, &mut durable);

@@ -13,6 +13,7 @@ use crate::content::MAX_SIZE;
 use crate::context::Shared;
 use crate::journal::Record;
 use crate::receipt::Receipt;
+use crate::settings::MAX_VISIBILITY_SECONDS;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -117,7 +118,7 @@ pub(super) struct SentEntry {
     #[serde(rename = "Id")]
     id: String,
     #[serde(flatten)]
-    receipt: SendResult,
+    result: SendResult,
 }
 
 pub(super) fn send(
@@ -156,7 +157,7 @@ pub(super) fn send(
             match validated {
                 Ok(checked) => {
                     messages.push(checked.outgoing);
-                    accepted.push((id, checked.receipt));
+                    accepted.push((id, checked.result));
                 }
                 Err(error) => response.failed.push(Failed::new(id, error)),
             }
@@ -165,9 +166,9 @@ pub(super) fn send(
         let results = accepted
             .into_iter()
             .zip(sent)
-            .map(|((id, receipt), sent)| SentEntry {
+            .map(|((id, result), sent)| SentEntry {
                 id,
-                receipt: receipt.with_assigned_ids(sent),
+                result: result.with_assigned_ids(sent),
             });
         response.successful.extend(results);
         let record = (!messages.is_empty()).then_some(Record::Send { queue, messages });
@@ -242,8 +243,12 @@ pub(super) fn change_visibility(
         state.queue(name)?;
         let (response, receipts) = for_each_entry(entries, |entry| {
             let receipt = entry.receipt()?;
-            let seconds = check_range("VisibilityTimeout", entry.visibility_timeout, 0..=43_200)?
-                .ok_or_else(|| ApiError::missing_parameter("VisibilityTimeout"))?;
+            let seconds = check_range(
+                "VisibilityTimeout",
+                entry.visibility_timeout,
+                0..=MAX_VISIBILITY_SECONDS,
+            )?
+            .ok_or_else(|| ApiError::missing_parameter("VisibilityTimeout"))?;
             state.change_visibility(name, receipt, seconds, now)?;
             Ok((receipt, seconds))
         });

@@ -8,6 +8,7 @@ use crate::api_error::ApiError;
 use crate::context::Shared;
 use crate::journal::Record;
 use crate::receipt::Receipt;
+use crate::settings::MAX_VISIBILITY_SECONDS;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct SendRequest {
@@ -21,7 +22,7 @@ pub(super) fn send(shared: &Shared, request: SendRequest) -> Result<SendResult, 
     let queue = queue_name_from_url(shared, request.queue_url.as_ref())?.to_owned();
     let checked = request.message.check()?;
     let mut message = checked.outgoing;
-    let receipt = checked.receipt;
+    let result = checked.result;
     let mut sent = shared.broker.update(|state, now| {
         prepare_for_queue(&mut message, &state.queue(&queue)?.settings)?;
         let messages = vec![message];
@@ -29,8 +30,8 @@ pub(super) fn send(shared: &Shared, request: SendRequest) -> Result<SendResult, 
         Ok((sent, Some(Record::Send { queue, messages })))
     })?;
     Ok(match sent.pop() {
-        Some(sent) => receipt.with_assigned_ids(sent),
-        None => receipt,
+        Some(sent) => result.with_assigned_ids(sent),
+        None => result,
     })
 }
 
@@ -48,6 +49,7 @@ pub(super) fn delete(
     let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
     let handle = require("ReceiptHandle", request.receipt_handle.as_ref())?;
     shared.broker.update(|state, now| {
+        // An unknown queue is reported before an invalid handle.
         state.queue(name)?;
         let receipt = Receipt::parse(handle).ok_or_else(ApiError::invalid_handle)?;
         let outcomes = vec![state.delete(name, receipt, now)?];
@@ -77,9 +79,14 @@ pub(super) fn change_visibility(
 ) -> Result<Empty, ApiError> {
     let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
     let handle = require("ReceiptHandle", request.receipt_handle.as_ref())?;
-    let seconds = check_range("VisibilityTimeout", request.visibility_timeout, 0..=43_200)?
-        .ok_or_else(|| ApiError::missing_parameter("VisibilityTimeout"))?;
+    let seconds = check_range(
+        "VisibilityTimeout",
+        request.visibility_timeout,
+        0..=MAX_VISIBILITY_SECONDS,
+    )?
+    .ok_or_else(|| ApiError::missing_parameter("VisibilityTimeout"))?;
     shared.broker.update(|state, now| {
+        // An unknown queue is reported before an invalid handle.
         state.queue(name)?;
         let receipt = Receipt::parse(handle).ok_or_else(ApiError::invalid_handle)?;
         state.change_visibility(name, receipt, seconds, now)?;

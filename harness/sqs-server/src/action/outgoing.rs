@@ -97,7 +97,7 @@ impl Value {
 #[derive(Debug)]
 pub(super) struct ValidatedMessage {
     pub(super) outgoing: Outgoing,
-    pub(super) receipt: SendResult,
+    pub(super) result: SendResult,
 }
 
 /// The response fields for an accepted message.
@@ -173,7 +173,7 @@ impl MessageInput {
         let (trace, system) = trace(self.message_system_attributes.unwrap_or_default())?;
         let content = Content::new(body, attributes, trace, self.message_group_id)?;
         let id = Uuid::new_v4();
-        let receipt = SendResult {
+        let result = SendResult {
             id,
             body: content.body_md5.clone(),
             attributes: crate::content::attributes_md5(
@@ -192,7 +192,7 @@ impl MessageInput {
                 delay,
                 deduplication: self.message_deduplication_id,
             },
-            receipt,
+            result,
         })
     }
 }

@@ -12,6 +12,7 @@ use crate::broker::ReceiveOptions;
 use crate::content::Attribute;
 use crate::context::Shared;
 use crate::json::render;
+use crate::settings::MAX_VISIBILITY_SECONDS;
 use crate::state::{Delivery, Message};
 
 #[derive(Debug, Deserialize)]
@@ -85,7 +86,11 @@ pub(super) async fn receive(
     let options = ReceiveOptions {
         queue,
         max: max as usize,
-        visibility: check_range("VisibilityTimeout", request.visibility_timeout, 0..=43_200)?,
+        visibility: check_range(
+            "VisibilityTimeout",
+            request.visibility_timeout,
+            0..=MAX_VISIBILITY_SECONDS,
+        )?,
         wait: check_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?,
         attempt: request.attempt,
     };

@@ -41,8 +41,7 @@ impl FaultLog {
         });
     }
 
-    /// Confirms a fault if `result` is `Ok`. Otherwise records the reason why the fault had no
-    /// effect.
+    /// Confirms a fault with the evidence in `Ok`, or records why it had no effect from `Err`.
     pub(super) fn record_outcome(&self, fault: FaultId, result: Result<String, String>) {
         match result {
             Ok(evidence) => self.confirm(fault, evidence),

@@ -4,6 +4,14 @@
 //! when one of its `until` conditions is met, when a scenario step ends it, or when the rehearsal
 //! ends.
 //!
+//! An outage also acts on its server, which takes time. So each step has two methods:
+//!
+//! | Step | Returns at once | Also waits for the server |
+//! |---|---|---|
+//! | Register | `arm` | `inject`, which activates a fault without a trigger |
+//! | Activate | `activate` | `activate_and_wait` |
+//! | End | `deactivate` | `deactivate_and_wait` |
+//!
 //! The timer for a time-based trigger normally starts once the system is ready. However, an outage
 //! can prevent the system from becoming ready, and would then never end. To avoid this deadlock,
 //! the timer starts early if the outage affects a call before the system is ready.
@@ -28,7 +36,7 @@ use crate::fault::armed::{DueTrigger, Phase};
 use crate::fault::{CallFilter, Effect, Fault, Point, Times, Trigger};
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 
-/// The ways in which a scenario has not yet done what it says.
+/// The faults of a scenario that have not happened yet, or that it has left in effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LooseEnds {
     /// The required faults that never took effect, each with the messages that it waits for.
@@ -88,16 +96,16 @@ impl FaultSchedule {
         self.shared.state().faults.watched.push((stage, pattern));
     }
 
-    /// Returns the faults and the states that a scenario has asked for, and that have not come about
-    /// or have not ended.
     pub(crate) fn loose_ends(&self) -> LooseEnds {
         let state = self.shared.state();
         let mut ends = LooseEnds::default();
         for armed in state.faults.all() {
             let fault = &armed.fault;
             let named = armed.fault.scope.messages.named();
-            let is_for_all =
+            let fails_every_call =
                 named.is_empty() && fault.outage().is_some_and(|outage| outage.one_in.is_none());
+            // A system must cope with a lasting error for some messages, so that need not end.
+            let must_end = fails_every_call || !fault.until.is_empty();
             let is_unconfirmed = state.journal.fault_counts(armed.id).confirmed == 0;
             // A refusal is confirmed only at its end.
             if is_unconfirmed && !fault.optional && !armed.refuses_connections() {
@@ -106,8 +114,7 @@ impl FaultSchedule {
                     messages.extend(message.clone());
                 }
                 ends.unfired.push((armed.id, messages));
-            } else if armed.is_active() && (is_for_all || !fault.until.is_empty()) {
-                // A lasting error for single messages is a condition that a system must cope with.
+            } else if armed.is_active() && must_end {
                 ends.outages.push(fault.to_string());
             }
         }
@@ -127,7 +134,7 @@ impl FaultSchedule {
         let stage = match &fault.scope.point {
             Point::Call { side, .. } => return Some(*side),
             Point::Exact { reply, .. } => return Some(reply.map_or(Side::Before, |_| Side::After)),
-            // A call pattern in place of a stage has only one moment, which is after its call.
+            // A name that the manifest lacks is a call pattern, which has no side to choose.
             Point::Stage { stage, .. } => self.shared.manifest().stages.get(stage)?,
             _ => return fault.effect.side(),
         };
@@ -148,8 +155,9 @@ impl FaultSchedule {
         let is_immediate = fault.trigger.is_none();
         let id = self.arm(fault);
         if is_immediate {
-            self.begin(id).await;
+            self.activate_and_wait(id).await;
         }
+        // A fault that is still waiting may have a time as its trigger.
         if self.shared.state().faults.timers_running() {
             self.start_timer(id);
         }
@@ -168,7 +176,7 @@ impl FaultSchedule {
         Some(fault)
     }
 
-    async fn begin(&self, id: FaultId) {
+    async fn activate_and_wait(&self, id: FaultId) {
         let Some(fault) = self.activate(id) else {
             return;
         };
@@ -189,10 +197,16 @@ impl FaultSchedule {
             return None;
         }
         let fault = armed.fault.clone();
-        let was_active = armed.is_active();
-        let server = fault.outage().filter(|_| was_active);
-        let server = server.and_then(|calls| state.connections.server(&calls.dependency));
-        let restarts = server.is_some() && fault.effect == Effect::Crash;
+        // The server that this fault may have killed or frozen.
+        let affected = if armed.is_active()
+            && let Some(calls) = fault.outage()
+            && let Some(server) = state.connections.server(&calls.dependency)
+        {
+            Some((calls.dependency.clone(), server))
+        } else {
+            None
+        };
+        let restarts = affected.is_some() && fault.effect == Effect::Crash;
         state.faults.get(id).phase = if restarts {
             Phase::Restarting
         } else {
@@ -201,19 +215,18 @@ impl FaultSchedule {
         state.update_listeners();
         self.shared.history().append(Event::Disarmed { fault: id });
         drop(state);
-        match server.zip(fault.outage()) {
-            Some((server, calls)) if restarts => {
-                let name = calls.dependency.clone();
-                drop(tokio::spawn(self.outages.clone().restart(id, name, server)));
+        if let Some((name, server)) = affected {
+            match fault.effect {
+                Effect::Crash => drop(tokio::spawn(self.outages.clone().restart(id, name, server))),
+                Effect::Freeze => server.resume(),
+                _ => {}
             }
-            Some((server, _)) if fault.effect == Effect::Freeze => server.resume(),
-            _ => {}
         }
         Some(fault)
     }
 
     /// Ends a fault and waits until its dependency can be reached again.
-    async fn end(&self, id: FaultId) {
+    async fn deactivate_and_wait(&self, id: FaultId) {
         if let Some(calls) = self.deactivate(id).as_ref().and_then(Fault::outage) {
             self.outages.sync_listeners().await;
             self.outages.wait_until_usable(&calls.dependency).await;
@@ -228,7 +241,7 @@ impl FaultSchedule {
         let point = Point::Dependency(CallFilter::to(name.clone()));
         let crash = Fault::new(Effect::Crash, point, MessageFilter::Any, Times::Every);
         let id = self.inject(crash).await;
-        self.end(id).await;
+        self.deactivate_and_wait(id).await;
         let error = self.shared.state().faults.get(id).restart_error.take();
         error.map_or(Ok(()), Err)
     }
@@ -248,7 +261,7 @@ impl FaultSchedule {
     }
 
     /// Ends every fault except outages and partitions.
-    pub(crate) fn disarm_all(&self) {
+    pub(crate) fn end_call_faults(&self) {
         self.deactivate_all(|fault| !fault.is_continuous());
     }
 
@@ -260,7 +273,7 @@ impl FaultSchedule {
             target.is_some() && dependency.is_none_or(|name| target == Some(name))
         });
         for id in &ids {
-            self.end(*id).await;
+            self.deactivate_and_wait(*id).await;
         }
         // An outage that has ended by itself may still be restarting its server.
         match dependency {
@@ -273,8 +286,8 @@ impl FaultSchedule {
     /// Activates the fault if `phase` is `Phase::Waiting`, and ends the fault otherwise.
     async fn advance(&self, id: FaultId, phase: Phase) {
         match phase {
-            Phase::Waiting => self.begin(id).await,
-            _ => self.end(id).await,
+            Phase::Waiting => self.activate_and_wait(id).await,
+            _ => self.deactivate_and_wait(id).await,
         }
     }
 

@@ -68,6 +68,7 @@ pub(crate) trait Injector: Send + Sync {
 
 /// The mutable state behind the coordinator's lock.
 pub(super) struct State {
+    /// What the history shows so far. Appending an event to the history updates it.
     pub(super) journal: Journal,
     pub(super) correlator: Correlator,
     pub(super) faults: Faults,

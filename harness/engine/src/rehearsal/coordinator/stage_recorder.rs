@@ -131,7 +131,7 @@ impl StageRecorder {
                 self.messages.learn_alias(job, message);
             }
             self.register_created_message(call, stage, subject, message.as_ref());
-            let repeats = self.shared.state().terminal_stages.is_repeat(
+            let repeats = self.shared.state().terminal_stages.record_and_check_repeat(
                 call,
                 stage,
                 subject,

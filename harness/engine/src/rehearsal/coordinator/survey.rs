@@ -63,7 +63,7 @@ impl Survey {
     }
 
     /// Starts collecting calls, and sets [`AnsweredCall::is_from_child`] for each.
-    pub(crate) fn find_children(&self) {
+    pub(crate) fn enable_child_tracking(&self) {
         self.entries().get_or_insert_default().origins = Some(BTreeMap::new());
     }
 
@@ -348,7 +348,7 @@ pub struct AnsweredCall {
     /// Whether the reply confirms a durable write. Changes to queues do not count.
     pub wrote: bool,
     /// Whether a child of the process made the call. Finding out means reading `/proc`, so this is
-    /// always `false` without `Plan::find_children`.
+    /// always `false` without `Plan::enable_child_tracking`.
     pub is_from_child: bool,
     /// Whether a transaction is open after the call.
     pub is_in_transaction: bool,

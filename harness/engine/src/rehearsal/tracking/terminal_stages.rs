@@ -120,9 +120,9 @@ impl TerminalStages {
             .insert((dependency.clone(), key.to_owned()));
     }
 
-    /// Returns whether `call` only repeats the last terminal state of `message`. This is the case
-    /// if the write is idempotent, or if the service has honored the call's idempotency key.
-    pub(crate) fn is_repeat(
+    /// Records a write to a terminal state, and returns whether it only repeats the last one of `message`.
+    /// It does so if the write is idempotent, or if the service has honored the call's idempotency key.
+    pub(crate) fn record_and_check_repeat(
         &mut self,
         call: &Call,
         stage: &StageName,

@@ -383,7 +383,7 @@ async fn disarming_releases_hold() {
         .coordinator
         .before(fixture.checkpoint_call("weighing"));
     assert!(is_pending(&mut before).await);
-    fixture.coordinator.faults().disarm_all();
+    fixture.coordinator.faults().end_call_faults();
     fixture.coordinator.history().wake_watchers();
     assert!(matches!(before.await, RequestAction::Forward));
 }

@@ -93,7 +93,7 @@ async fn ends_after_call_limit_or_on_request() {
         .faults()
         .inject(outage(unavailable(), None, None))
         .await;
-    fixture.coordinator.faults().disarm_all();
+    fixture.coordinator.faults().end_call_faults();
     assert_eq!(answered(&fixture, &["M1"; 3]).await.len(), 3);
     assert_eq!(fixture.coordinator.faults().end_outages(None).await, 1);
     assert_eq!(answered(&fixture, &["M1"; 3]).await.len(), 0);

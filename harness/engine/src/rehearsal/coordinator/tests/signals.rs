@@ -326,7 +326,7 @@ async fn disarmed_fault_does_nothing() {
         .coordinator
         .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
-    fixture.coordinator.faults().disarm_all();
+    fixture.coordinator.faults().end_call_faults();
     let call = fixture.insert("tries", "job-M1");
     assert!(matches!(
         fixture.complete_call(&call).await,
