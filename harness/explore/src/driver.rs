@@ -31,6 +31,8 @@ use crate::system::project_files::ProjectFiles;
 pub enum Progress<'a> {
     /// The control runs are about to start.
     Controls,
+    /// A control run has failed, which forking may have caused. All of them start again without it.
+    FreshControls,
     /// The control runs have finished, and the list of tests has been built.
     Planned {
         plan: &'a TestPlan,
@@ -42,6 +44,8 @@ pub enum Progress<'a> {
         duration: Duration,
         /// The estimated duration of the tests.
         estimate: Duration,
+        /// The time after which no more tests start.
+        limit: Option<Duration>,
     },
     /// A test has a wrong state, but is not over yet.
     Suspected(&'a Suspicion),
@@ -92,7 +96,13 @@ fn run(
 ) -> Result<Exploration, ExploreError> {
     let started = now();
     on_progress(Progress::Controls);
-    let behavior = Arc::new(Behavior::observe(environment, request, interrupt)?);
+    let mut on_repeat = || on_progress(Progress::FreshControls);
+    let behavior = Arc::new(Behavior::observe(
+        environment,
+        request,
+        interrupt,
+        &mut on_repeat,
+    )?);
     let (sender, suspicions) = channel();
     let tester = Tester::new(&behavior, interrupt, sender)?;
     let mut plan = make_plan(&behavior, &tester)?;
@@ -116,9 +126,9 @@ fn run(
         duration: control_time,
         // A test costs about as much as a control run. There are two of those for each workload, and
         // two without work.
-        estimate: (control_time.saturating_mul(count(singles.len() - reused))
-            / count(2 * behavior.baseline.workloads.len() + 2))
-        .min(behavior.context.request.until.unwrap_or(Duration::MAX)),
+        estimate: control_time.saturating_mul(count(singles.len() - reused))
+            / count(2 * behavior.baseline.workloads.len() + 2),
+        limit: request.until,
     });
     let mut run = Run {
         behavior: &behavior,

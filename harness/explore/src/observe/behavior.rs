@@ -44,15 +44,18 @@ pub(crate) struct Behavior {
 }
 
 impl Behavior {
+    /// Calls `on_repeat` if the controls have to start again on fresh processes.
     pub(crate) fn observe(
         environment: &Arc<Environment>,
         request: &Request,
         interrupt: &Interrupt,
+        on_repeat: &mut dyn FnMut(),
     ) -> Result<Self, ExploreError> {
         if !environment.manifest().messages.can_be_submitted() {
             return Err(RehearsalError::NoSubmit.into());
         }
-        let (context, baseline) = find_baseline(environment, request, request.fork, interrupt)?;
+        let (context, baseline) =
+            find_baseline(environment, request, request.fork, interrupt, on_repeat)?;
         let mut behavior = Self {
             context,
             baseline,
@@ -263,6 +266,7 @@ fn find_baseline(
     request: &Request,
     may_fork: bool,
     interrupt: &Interrupt,
+    on_repeat: &mut dyn FnMut(),
 ) -> Result<(Context, Baseline), ExploreError> {
     let (context, sender) = new_context(environment, request, may_fork);
     let loads = loads(&context);
@@ -283,7 +287,10 @@ fn find_baseline(
         .remove(0)
         .map_err(RehearsalError::Thread)?
     {
-        Err(_) if context.has_forked() => find_baseline(environment, request, false, interrupt),
+        Err(_) if context.has_forked() => {
+            on_repeat();
+            find_baseline(environment, request, false, interrupt, on_repeat)
+        }
         baseline => Ok((context, baseline?)),
     }
 }

@@ -189,7 +189,7 @@ impl Settled<'_> {
         ) {
             (Some(reason), _) => reason.to_string(),
             (None, Some(difference)) => format!("`{}` differs", difference.address),
-            (None, None) => "a periodic task may still act".to_owned(),
+            (None, None) => "a delayed job or a periodic task may still act".to_owned(),
         }
     }
 

@@ -9,7 +9,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::text::{plural, short_list};
 use rehearsal_explore::gate::AcceptedFindings;
 use rehearsal_explore::{
-    DamageKey, Inspection, Outcome, Progress, Rerun, Suspicion, TestPlan, findings,
+    DamageKey, Inspection, Outcome, Owner, Progress, Rerun, Suspicion, TestPlan, findings,
 };
 use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_manifest::{Manifest, Provide};
@@ -69,17 +69,21 @@ impl<'a> ProgressPrinter<'a> {
                     None => format!("{text}\n"),
                 }
             }
+            Progress::FreshControls => {
+                "a control run failed, so all of them run again without forking\n".to_owned()
+            }
             Progress::Planned {
                 plan,
                 selected,
                 done,
                 duration,
                 estimate,
+                limit,
             } => {
                 self.plan = plan.clone();
                 self.update_bar(done, selected, String::new());
                 let text = describe_plan(plan, selected, done, duration);
-                format!("{text}, which will take about {} s\n", estimate.as_secs())
+                format!("{text}, {}\n", describe_estimate(estimate, limit))
             }
             Progress::Suspected(suspicion) => self.describe_suspicion(suspicion),
             Progress::LeftFiles(paths) => format!(
@@ -154,7 +158,7 @@ impl<'a> ProgressPrinter<'a> {
             format!("about {} s left", remaining.as_secs())
         };
         let mut time = format!("{:.2} s", outcome.duration.as_secs_f64());
-        if self.bar.is_none() {
+        if self.bar.is_none() && done < total {
             let _ = write!(time, ", {left}");
         }
         let mut text = format!(
@@ -172,8 +176,11 @@ impl<'a> ProgressPrinter<'a> {
             self.failed += 1;
             for finding in findings(&self.plan, std::slice::from_ref(outcome)) {
                 if !self.printed.contains(&finding.damage[0]) {
-                    let title =
-                        painter.verdict(verdict, &safe(&format!("found: {}", finding.title)));
+                    let mut title = format!("found: {}", finding.title);
+                    if let Owner::Library { name, .. } = &finding.owner {
+                        let _ = write!(title, " (a known window of {name})");
+                    }
+                    let title = painter.verdict(verdict, &safe(&title));
                     let rerun = safe(&self.rerun.command(&outcome.test));
                     let _ = writeln!(text, "{:10}{title}\n{:10}rerun: {rerun}", "", "");
                 }
@@ -183,6 +190,17 @@ impl<'a> ProgressPrinter<'a> {
         let failed = (self.failed > 0).then(|| format!("{} failed · ", self.failed));
         self.update_bar(done, total, failed.unwrap_or_default() + &left);
         text
+    }
+}
+
+fn describe_estimate(estimate: Duration, limit: Option<Duration>) -> String {
+    let seconds = estimate.as_secs();
+    match limit.filter(|limit| *limit < estimate) {
+        Some(limit) => format!(
+            "which would take about {seconds} s; none starts after {} s",
+            limit.as_secs()
+        ),
+        None => format!("which will take about {seconds} s"),
     }
 }
 
@@ -230,4 +248,17 @@ fn describe_inspection(inspection: &Inspection, manifest: &Manifest, sql: SqlDet
         let _ = writeln!(text, "  {name}: {address}");
     }
     text + "press Ctrl-C to stop it\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn estimate_mentions_only_a_limit_that_it_exceeds() {
+        let describe =
+            |limit| describe_estimate(Duration::from_secs(90), Some(Duration::from_secs(limit)));
+        assert!(describe(10).contains("90 s") && describe(10).contains("10 s"));
+        assert!(!describe(200).contains("200 s"));
+    }
 }
