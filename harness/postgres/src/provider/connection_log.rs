@@ -63,8 +63,10 @@ mod tests {
     const LOG: &str = "\
 2026-11-30 06:12:00.000 UTC [41] LOG:  connection received: host=127.0.0.1 port=40001
 2026-11-30 06:12:00.000 UTC [42] LOG:  connection received: host=127.0.0.1 port=40002
-2026-11-30 06:12:00.001 UTC [42] LOG:  connection authenticated: identity=\"postgres\" method=scram-sha-256 (pg_hba.conf:1)
-2026-11-30 06:12:00.001 UTC [42] LOG:  connection authorized: user=postgres database=run-1-database application_name=rehearse
+2026-11-30 06:12:00.001 UTC [42] LOG:  connection authenticated: identity=\"postgres\" \
+                       method=scram-sha-256 (pg_hba.conf:1)
+2026-11-30 06:12:00.001 UTC [42] LOG:  connection authorized: user=postgres \
+                       database=run-1-database application_name=rehearse
 2026-11-30 06:12:00.002 UTC [41] LOG:  connection authorized: user=postgres database=run-1-database
 2026-11-30 06:12:00.002 UTC [43] LOG:  connection received: host=127.0.0.1 port=40003
 2026-11-30 06:12:00.003 UTC [43] LOG:  connection authorized: user=postgres database=run-2-database

@@ -20,37 +20,64 @@ const SECOND_US: u64 = 1_000_000;
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::then(COUNT)
-            .doc("Counts matching calls, including failed ones. The pattern is an SQS action with an \
-             optional queue (`SendMessage of jobs`), an HTTP method and path, or part of a SQL \
-             statement. If no call matched and the expected range includes 0, the scenario is \
-             inconclusive.")
+            .doc(
+                "Counts matching calls, including failed ones. The pattern is an SQS action with \
+                 an optional queue (`SendMessage of jobs`), an HTTP method and path, or part of a \
+                 SQL statement. If no call matched and the expected range includes 0, the \
+                 scenario is inconclusive.",
+            )
             .example("Then the worker made 2 to 40 calls of ReceiveMessage")
-            .run(async |world: &mut ScenarioWorld, process: ProcessRef, expected: Count, CallText(call): CallText| {
-                let (pattern, timestamps) = matching_calls(world, &process, &call).await?;
-                if timestamps.is_empty() && expected.contains(0) && !expected.is_exactly(0) {
-                    return no_matching_call(world, &process, &pattern).await;
-                }
-                expected.check(format!("calls matching {pattern}"), timestamps.len())
-            })
-            .with_check(manifest, |manifest: &Manifest, _: ProcessRef, _: Count, call: CallText| parse_pattern(manifest, &call.0)),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       process: ProcessRef,
+                       expected: Count,
+                       CallText(call): CallText| {
+                    let (pattern, timestamps) = matching_calls(world, &process, &call).await?;
+                    if timestamps.is_empty() && expected.contains(0) && !expected.is_exactly(0) {
+                        return no_matching_call(world, &process, &pattern).await;
+                    }
+                    expected.check(format!("calls matching {pattern}"), timestamps.len())
+                },
+            )
+            .with_check(
+                manifest,
+                |manifest: &Manifest, _: ProcessRef, _: Count, call: CallText| {
+                    parse_pattern(manifest, &call.0)
+                },
+            ),
         StepDefinition::then(RATE)
-            .doc("Checks the highest number of matching calls that started within one second. If no \
-             call matched, the scenario is inconclusive.")
+            .doc(
+                "Checks the highest number of matching calls that started within one second. If \
+                 no call matched, the scenario is inconclusive.",
+            )
             .example("Then the worker made at most 10 calls of \"POST /charges\" in any second")
-            .run(async |world: &mut ScenarioWorld, process: ProcessRef, limit: usize, CallText(call): CallText| {
-                let (pattern, timestamps) = matching_calls(world, &process, &call).await?;
-                if timestamps.is_empty() {
-                    return no_matching_call(world, &process, &pattern).await;
-                }
-                let peak = peak_rate(&timestamps);
-                if peak <= limit {
-                    return Ok(());
-                }
-                let name = format!("calls matching {pattern} in one second");
-                let text = format!("{name}: expected at most {limit}, got {peak}");
-                Err(StepError::mismatch(text, vec![Row::new(name, format!("at most {limit}"), peak)]))
-            })
-            .with_check(manifest, |manifest: &Manifest, _: ProcessRef, _: usize, call: CallText| parse_pattern(manifest, &call.0)),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       process: ProcessRef,
+                       limit: usize,
+                       CallText(call): CallText| {
+                    let (pattern, timestamps) = matching_calls(world, &process, &call).await?;
+                    if timestamps.is_empty() {
+                        return no_matching_call(world, &process, &pattern).await;
+                    }
+                    let peak = peak_rate(&timestamps);
+                    if peak <= limit {
+                        return Ok(());
+                    }
+                    let name = format!("calls matching {pattern} in one second");
+                    let text = format!("{name}: expected at most {limit}, got {peak}");
+                    Err(StepError::mismatch(
+                        text,
+                        vec![Row::new(name, format!("at most {limit}"), peak)],
+                    ))
+                },
+            )
+            .with_check(
+                manifest,
+                |manifest: &Manifest, _: ProcessRef, _: usize, call: CallText| {
+                    parse_pattern(manifest, &call.0)
+                },
+            ),
     ]
 }
 
@@ -147,7 +174,8 @@ async fn matching_calls(
         let text =
             format!("the {role} never called \"{pattern}\", but it did call \"{suggestion}\"");
         return Err(StepError::invalid(text).with_help(format!(
-            "did you mean \"{suggestion}\"? If these are different calls, use a more specific pattern"
+            "did you mean \"{suggestion}\"? If these are different calls, use a more specific \
+             pattern"
         )));
     }
     Ok((pattern, timestamps))

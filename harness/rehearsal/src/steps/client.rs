@@ -28,9 +28,7 @@ pub(super) fn faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Given the client loses its request when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::LoseRequest), arm),
         definition("loses the reply")
-            .doc(
-                "Lets the submission take effect, then closes the connection without a response.",
-            )
+            .doc("Lets the submission take effect, then closes the connection without a response.")
             .example("Given the client loses the reply when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::LoseReply), arm),
         definition("sends a duplicate request")
@@ -38,7 +36,10 @@ pub(super) fn faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Given the client sends a duplicate request when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::Duplicate), arm),
         definition("gets error {word}")
-            .doc("Responds with this HTTP status instead of forwarding the submission, as a gateway might.")
+            .doc(
+                "Responds with this HTTP status instead of forwarding the submission, as a \
+                 gateway might.",
+            )
             .example("Given the client gets error 503 when it submits M1 once")
             .read_and_run(manifest, at_submission(Effect::ErrorReply), arm),
     ]
@@ -69,7 +70,9 @@ pub(super) fn submissions() -> Vec<Step> {
             .doc("Sets how long the client waits for the response to a submission.")
             .example("Given the client gives up after 500 ms")
             .run(async |world: &mut ScenarioWorld, timeout: Duration| {
-                world.plan("the client timeout")?.set_client_timeout(timeout);
+                world
+                    .plan("the client timeout")?
+                    .set_client_timeout(timeout);
                 Ok(())
             }),
         StepDefinition::when("the client submits {messages} and gets no response")
@@ -79,7 +82,9 @@ pub(super) fn submissions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 for message in &messages {
                     let response = submit(world, message).await?;
-                    ensure(response.status.is_none(), || format!("expected no response, got {}", response.description))?;
+                    ensure(response.status.is_none(), || {
+                        format!("expected no response, got {}", response.description)
+                    })?;
                 }
                 Ok(())
             }),
@@ -87,19 +92,26 @@ pub(super) fn submissions() -> Vec<Step> {
             .alias("{messages} is/are submitted again")
             .with_synonyms("retries repeats resubmits request same")
             .submission()
-            .doc("Submits the messages again with the same idempotency keys. Each response must \
-             contain a job ID.")
+            .doc(
+                "Submits the messages again with the same idempotency keys. Each response must \
+                 contain a job ID.",
+            )
             .example("When the client submits M1 again")
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 for message in &messages {
                     let response = submit(world, message).await?;
-                    ensure(response.job.is_some(), || format!("{message} was not accepted: {}", response.description))?;
+                    ensure(response.job.is_some(), || {
+                        format!("{message} was not accepted: {}", response.description)
+                    })?;
                 }
                 Ok(())
             }),
         StepDefinition::when("the client submits {message} until it gets a job ID")
             .submission()
-            .doc("Retries the submission with the same idempotency key until a response contains a job ID.")
+            .doc(
+                "Retries the submission with the same idempotency key until a response contains a \
+                 job ID.",
+            )
             .example("When the client submits M1 until it gets a job ID")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 // The step timeout bounds this loop.
@@ -113,50 +125,93 @@ pub(super) fn submissions() -> Vec<Step> {
             .submission()
             .doc("Sends N concurrent submissions with the same idempotency key.")
             .example("When the client submits M1 20 times at once")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, Occurrences(times): Occurrences| {
-                world.check_declared([&message])?;
-                let responses = world.running().await?.client().submit_concurrently(&message, times).await;
-                world.record_responses(responses.map_err(StepError::harness_error)?);
-                Ok(())
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       message: MessageName,
+                       Occurrences(times): Occurrences| {
+                    world.check_declared([&message])?;
+                    let responses = world
+                        .running()
+                        .await?
+                        .client()
+                        .submit_concurrently(&message, times)
+                        .await;
+                    world.record_responses(responses.map_err(StepError::harness_error)?);
+                    Ok(())
+                },
+            ),
         StepDefinition::when("the client submits {message} with its JSON fields reordered")
             .submission()
-            .doc("Submits the same JSON with the same idempotency key, but with reversed field order \
-             and different whitespace.")
+            .doc(
+                "Submits the same JSON with the same idempotency key, but with reversed field \
+                 order and different whitespace.",
+            )
             .example("When the client submits M1 with its JSON fields reordered")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
-                post(world, SubmissionRequest { reversed: true, ..SubmissionRequest::for_message(&message) }).await
+                post(
+                    world,
+                    SubmissionRequest {
+                        reversed: true,
+                        ..SubmissionRequest::for_message(&message)
+                    },
+                )
+                .await
             }),
         StepDefinition::when("the client submits {message} with the idempotency key of {message}")
             .submission()
             .doc("Submits the content of the first message with the idempotency key of the second.")
             .example("When the client submits M2 with the idempotency key of M1")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, key: MessageName| {
-                post(world, SubmissionRequest { key, ..SubmissionRequest::for_message(&message) }).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, message: MessageName, key: MessageName| {
+                    post(
+                        world,
+                        SubmissionRequest {
+                            key,
+                            ..SubmissionRequest::for_message(&message)
+                        },
+                    )
+                    .await
+                },
+            ),
     ]
 }
 
 pub(super) fn responses() -> Vec<Step> {
     vec![
         StepDefinition::then("every response has the same job ID")
-            .doc("Checks that the responses to the last client step contain at least one job ID, and \
-             that all of their job IDs are equal.")
+            .doc(
+                "Checks that the responses to the last client step contain at least one job ID, \
+                 and that all of their job IDs are equal.",
+            )
             .example("Then every response has the same job ID")
             .run(async |world: &mut ScenarioWorld| {
                 let responses = world.client_responses()?.iter();
-                let mut jobs: Vec<&String> = responses.filter_map(|response| response.job.as_ref()).collect();
+                let mut jobs: Vec<&String> = responses
+                    .filter_map(|response| response.job.as_ref())
+                    .collect();
                 jobs.dedup();
-                ensure(!jobs.is_empty(), || "no response contained a job ID".to_owned())?;
-                ensure(jobs.len() == 1, || format!("the responses contained different job IDs: {jobs:?}"))
+                ensure(!jobs.is_empty(), || {
+                    "no response contained a job ID".to_owned()
+                })?;
+                ensure(jobs.len() == 1, || {
+                    format!("the responses contained different job IDs: {jobs:?}")
+                })
             }),
         StepDefinition::then("the response has the job ID of {message}")
-            .doc("Checks that the client's last response contains the existing job ID of this message.")
+            .doc(
+                "Checks that the client's last response contains the existing job ID of this \
+                 message.",
+            )
             .example("Then the response has the job ID of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
-                let returned = world.client_responses()?.last().and_then(|response| response.job.clone());
+                let returned = world
+                    .client_responses()?
+                    .last()
+                    .and_then(|response| response.job.clone());
                 let known = world.running().await?.observer().job_of(&message);
-                ensure(returned.is_some() && returned == known, || format!("the response has job ID {returned:?}, but {message} has {known:?}"))
+                ensure(returned.is_some() && returned == known, || {
+                    format!("the response has job ID {returned:?}, but {message} has {known:?}")
+                })
             }),
         StepDefinition::then("the response status is {int}")
             .doc("Checks the HTTP status of every response to the last client step.")
@@ -164,23 +219,33 @@ pub(super) fn responses() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, expected: i64| {
                 world.client_responses()?.iter().try_for_each(|response| {
                     let matches = response.status.map(i64::from) == Some(expected);
-                    ensure(matches, || format!("expected status {expected}, got {}", response.description))
+                    ensure(matches, || {
+                        format!("expected status {expected}, got {}", response.description)
+                    })
                 })
             }),
         StepDefinition::then("no response was a server error")
-            .doc("Checks that the client has never received a status of 500 or above. Also checks \
-             that every submission in the last client step got a response. If the client sent \
-             no requests, the scenario is inconclusive.")
+            .doc(
+                "Checks that the client has never received a status of 500 or above. Also checks \
+                 that every submission in the last client step got a response. If the client sent \
+                 no requests, the scenario is inconclusive.",
+            )
             .example("Then no response was a server error")
             .run(async |world: &mut ScenarioWorld| {
                 for response in world.client_responses().unwrap_or_default() {
                     let matches = response.status.is_some_and(|status| status < 500);
-                    ensure(matches, || format!("expected a status below 500, got {}", response.description))?;
+                    ensure(matches, || {
+                        format!("expected a status below 500, got {}", response.description)
+                    })?;
                 }
                 let Some(errors) = world.running().await?.history().read(server_errors) else {
-                    return Err(StepError::inconclusive("the client sent no requests, so there are no responses to check"));
+                    return Err(StepError::inconclusive(
+                        "the client sent no requests, so there are no responses to check",
+                    ));
                 };
-                ensure(errors.is_empty(), || format!("the client got server errors: {}", errors.join(", ")))
+                ensure(errors.is_empty(), || {
+                    format!("the client got server errors: {}", errors.join(", "))
+                })
             }),
     ]
 }

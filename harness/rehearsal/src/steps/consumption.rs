@@ -24,52 +24,89 @@ const MAX_BARRIER_SIZE: usize = 100;
 pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::given("consumption is expected to stop")
-            .doc("Allows the system to stop consuming. Without this step, the scenario fails as soon \
-             as consumption stops.")
+            .doc(
+                "Allows the system to stop consuming. Without this step, the scenario fails as \
+                 soon as consumption stops.",
+            )
             .example("Given consumption is expected to stop")
             .run(async |world: &mut ScenarioWorld| {
                 world.plan("whether consumption may stop")?.expect_stop();
                 Ok(())
             }),
-        StepDefinition::given("{message} waits at {stage} until {messages} has/have reached {stage}")
-            .fault()
-            .also(StepKind::When)
-            .doc("Holds the process when this message reaches the first stage. Releases the process \
-             once all the other messages have reached the second stage.")
-            .example("Given M3 waits at processing until M1 and M2 have reached processing")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, at: StageName, others: Messages, until: StageName| {
-                others.iter().try_for_each(|other| hold_until(world, &message, &at, other, &until))
-            }),
+        StepDefinition::given(
+            "{message} waits at {stage} until {messages} has/have reached {stage}",
+        )
+        .fault()
+        .also(StepKind::When)
+        .doc(
+            "Holds the process when this message reaches the first stage. Releases the process \
+             once all the other messages have reached the second stage.",
+        )
+        .example("Given M3 waits at processing until M1 and M2 have reached processing")
+        .run(
+            async |world: &mut ScenarioWorld,
+                   message: MessageName,
+                   at: StageName,
+                   others: Messages,
+                   until: StageName| {
+                others
+                    .iter()
+                    .try_for_each(|other| hold_until(world, &message, &at, other, &until))
+            },
+        ),
         StepDefinition::given("{messages} wait for each other at {stage}")
             .fault()
             .also(StepKind::When)
-            .doc("Holds each message at the stage until all of them have reached it, so that they \
-             are in flight together. Supports up to 100 messages.")
+            .doc(
+                "Holds each message at the stage until all of them have reached it, so that they \
+                 are in flight together. Supports up to 100 messages.",
+            )
             .example("Given M1 to M5 wait for each other at processing")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, at: StageName| {
-                for message in &messages {
-                    for other in messages.iter().filter(|other| *other != message) {
-                        hold_until(world, message, &at, other, &at)?;
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, at: StageName| {
+                    for message in &messages {
+                        for other in messages.iter().filter(|other| *other != message) {
+                            hold_until(world, message, &at, other, &at)?;
+                        }
                     }
-                }
-                Ok(())
-            })
-            .with_check(manifest, |_: &Manifest, messages: Messages, _: StageName| check_barrier_size(messages.len())),
+                    Ok(())
+                },
+            )
+            .with_check(
+                manifest,
+                |_: &Manifest, messages: Messages, _: StageName| check_barrier_size(messages.len()),
+            ),
         StepDefinition::when("consumption becomes {string}")
             .alias("consumption is {string}")
             .doc("Waits until the system reports this consumption mode.")
             .example("When consumption becomes \"paused\"")
             .run(async |world: &mut ScenarioWorld, mode: String| {
                 world.report_progress(&format!("waiting until consumption is {mode}"));
-                world.running().await?.consumption().wait_for_mode(&mode).await.map_err(StepError::harness_error)
+                world
+                    .running()
+                    .await?
+                    .consumption()
+                    .wait_for_mode(&mode)
+                    .await
+                    .map_err(StepError::harness_error)
             }),
         StepDefinition::then("consumption is {string}")
-            .doc("Waits until the system is idle, then checks the consumption mode that it reports.")
+            .doc(
+                "Waits until the system is idle, then checks the consumption mode that it reports.",
+            )
             .example("Then consumption is \"stopped\"")
             .run(async |world: &mut ScenarioWorld, expected: String| {
-                let actual = world.wait_until_idle().await?.consumption().mode().await.map_err(StepError::harness_error)?;
+                let actual = world
+                    .wait_until_idle()
+                    .await?
+                    .consumption()
+                    .mode()
+                    .await
+                    .map_err(StepError::harness_error)?;
                 let actual = actual.unwrap_or_else(|| "unknown".to_owned());
-                ensure(actual == expected, || format!("expected consumption to be {expected:?}, got {actual:?}"))
+                ensure(actual == expected, || {
+                    format!("expected consumption to be {expected:?}, got {actual:?}")
+                })
             }),
     ]
 }

@@ -15,61 +15,103 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::when(format!("{ENQUEUE_PREFIX} {{queue}} with this body"))
             .submission()
             .also(StepKind::Given)
-            .doc("Puts the step's doc string directly on the queue. Later steps refer to the message \
-             by the given name.")
+            .doc(
+                "Puts the step's doc string directly on the queue. Later steps refer to the \
+                 message by the given name.",
+            )
             .example("When M16 is put on the queue jobs with this body")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, queue: String, text: Option<DocString>| {
-                let text = text.ok_or_else(|| {
-                    StepError::invalid("this step requires a doc string")
-                        .with_help("add the body below the step, between two lines of \"\"\"")
-                })?;
-                put(world, message, queue, text.content).await
-            }),
-        StepDefinition::when(format!("{ENQUEUE_PREFIX} {{queue}} with the body {{string}}"))
-            .submission()
-            .also(StepKind::Given)
-            .doc("Puts a message with this body directly on the queue.")
-            .example("When M16 is put on the queue jobs with the body \"not JSON\"")
-            .run(put),
-        StepDefinition::when(format!("{ENQUEUE_PREFIX} {{queue}} with {{int}} nested brackets"))
-            .submission()
-            .also(StepKind::Given)
-            .doc("Puts JSON that is nested N levels deep directly on the queue.")
-            .example("When M19 is put on the queue jobs with 100000 nested brackets")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, queue: String, depth: usize| {
+            .run(
+                async |world: &mut ScenarioWorld,
+                       message: MessageName,
+                       queue: String,
+                       text: Option<DocString>| {
+                    let text = text.ok_or_else(|| {
+                        StepError::invalid("this step requires a doc string")
+                            .with_help("add the body below the step, between two lines of \"\"\"")
+                    })?;
+                    put(world, message, queue, text.content).await
+                },
+            ),
+        StepDefinition::when(format!(
+            "{ENQUEUE_PREFIX} {{queue}} with the body {{string}}"
+        ))
+        .submission()
+        .also(StepKind::Given)
+        .doc("Puts a message with this body directly on the queue.")
+        .example("When M16 is put on the queue jobs with the body \"not JSON\"")
+        .run(put),
+        StepDefinition::when(format!(
+            "{ENQUEUE_PREFIX} {{queue}} with {{int}} nested brackets"
+        ))
+        .submission()
+        .also(StepKind::Given)
+        .doc("Puts JSON that is nested N levels deep directly on the queue.")
+        .example("When M19 is put on the queue jobs with 100000 nested brackets")
+        .run(
+            async |world: &mut ScenarioWorld, message: MessageName, queue: String, depth: usize| {
                 if depth > 120_000 {
-                    return Err(StepError::invalid("a queue message can hold at most 120000 nested brackets"));
+                    return Err(StepError::invalid(
+                        "a queue message can hold at most 120000 nested brackets",
+                    ));
                 }
-                put(world, message, queue, "[".repeat(depth) + &"]".repeat(depth)).await
-            }),
-        StepDefinition::when(format!("{ENQUEUE_PREFIX} {{queue}} with the content of {{string}}"))
-            .submission()
-            .also(StepKind::Given)
-            .doc("Puts the contents of a file directly on the queue. The path is relative to the manifest.")
-            .example("When M16 is put on the queue jobs with the content of \"features/content/foreign.txt\"")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, queue: String, file: String| {
+                put(
+                    world,
+                    message,
+                    queue,
+                    "[".repeat(depth) + &"]".repeat(depth),
+                )
+                .await
+            },
+        ),
+        StepDefinition::when(format!(
+            "{ENQUEUE_PREFIX} {{queue}} with the content of {{string}}"
+        ))
+        .submission()
+        .also(StepKind::Given)
+        .doc(
+            "Puts the contents of a file directly on the queue. The path is relative to the \
+             manifest.",
+        )
+        .example(
+            "When M16 is put on the queue jobs with the content of \
+             \"features/content/foreign.txt\"",
+        )
+        .run(
+            async |world: &mut ScenarioWorld, message: MessageName, queue: String, file: String| {
                 let path = world.manifest().root.join(file);
-                let body = std::fs::read_to_string(&path)
-                    .map_err(|error| StepError::invalid(format!("cannot read {}: {error}", path.display())))?;
+                let body = std::fs::read_to_string(&path).map_err(|error| {
+                    StepError::invalid(format!("cannot read {}: {error}", path.display()))
+                })?;
                 put(world, message, queue, body).await
-            }),
+            },
+        ),
         StepDefinition::when("a duplicate of {message} is put on the queue {queue}")
             .fault()
             .also(StepKind::Given)
             .with_synonyms("again twice copy second another resend resent same redelivered")
-            .doc("Waits for the first delivery of the message, then puts a new queue message with \
-             the same body and attributes on this queue.")
+            .doc(
+                "Waits for the first delivery of the message, then puts a new queue message with \
+                 the same body and attributes on this queue.",
+            )
             .example("When a duplicate of M1 is put on the queue jobs")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, queue: String| {
-                world.check_declared([&message])?;
-                let timeout = world.wait_timeout();
-                let copied = world.running().await?.queues().put_duplicate(&message, &queue);
-                with_timeout(timeout, copied, format!("{message} was not delivered")).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, message: MessageName, queue: String| {
+                    world.check_declared([&message])?;
+                    let timeout = world.wait_timeout();
+                    let copied = world
+                        .running()
+                        .await?
+                        .queues()
+                        .put_duplicate(&message, &queue);
+                    with_timeout(timeout, copied, format!("{message} was not delivered")).await
+                },
+            ),
         StepDefinition::when("the queue {queue} is redriven to its source")
             .with_synonyms("redrive dead letter back moved source replayed return dlq")
-            .doc("Waits until the dead-letter queue has messages, then moves them back to their \
-             source queues. Each one is sent as a new message and then deleted.")
+            .doc(
+                "Waits until the dead-letter queue has messages, then moves them back to their \
+                 source queues. Each one is sent as a new message and then deleted.",
+            )
             .example("When the queue jobs-dead is redriven to its source")
             .run(redrive),
     ]

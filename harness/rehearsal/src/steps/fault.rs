@@ -29,16 +29,20 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, KILLED)
             .with_synonyms("crashes crash dies die sigkill kill oom while during when")
-            .doc("Sends SIGKILL to the process when it reaches the stage with the message. The \
-             harness then restarts the process. In place of a stage, each fault can name a call, as in \
-             `before \"update parcels\"` or `after \"POST /charges\"`. After a call, its effect has \
-             happened, but the process has not seen the reply.")
+            .doc(
+                "Sends SIGKILL to the process when it reaches the stage with the message. The \
+                 harness then restarts the process. In place of a stage, each fault can name a \
+                 call, as in `before \"update parcels\"` or `after \"POST /charges\"`. After a \
+                 call, its effect has happened, but the process has not seen the reply.",
+            )
             .example("Given the worker is killed at processing of M3 every time")
             .read_and_run(manifest, at_stage(|()| KILL), arm),
         definition(PROCESS, "gets/receives {signal}")
             .with_synonyms("receives receive sent while during when")
-            .doc("Sends the signal to the process when it reaches the stage. After SIGSTOP, the \
-             process stays suspended until a step resumes it.")
+            .doc(
+                "Sends the signal to the process when it reaches the stage. After SIGSTOP, the \
+                 process stays suspended until a step resumes it.",
+            )
             .example("Given the worker gets SIGTERM at processing of M3 once")
             .read_and_run(manifest, at_stage(Effect::Signal), arm),
         definition(PROCESS, "is held")
@@ -53,11 +57,17 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .read_and_run(manifest, at_stage(Effect::Pause), arm),
         definition(PROCESS, "exceeds the visibility timeout")
             .doc("Makes the queue redeliver the message while the process goes on working on it.")
-            .example("Given the worker exceeds the visibility timeout before \"update parcels\" of M1 once")
+            .example(
+                "Given the worker exceeds the visibility timeout before \"update parcels\" of M1 \
+                 once",
+            )
             .read_and_run(manifest, at_stage(|()| Effect::Redeliver), arm),
         definition(PROCESS, "loses its request")
             .with_synonyms("dropped drop lost")
-            .doc("Drops the stage's call before it reaches the dependency, then closes the connection.")
+            .doc(
+                "Drops the stage's call before it reaches the dependency, then closes the \
+                 connection.",
+            )
             .example("Given the worker loses its request at deleted of M1 the first 3 times")
             .read_and_run(manifest, at_stage(|()| Effect::LoseRequest), arm),
         definition(PROCESS, "loses the reply")
@@ -67,9 +77,13 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .read_and_run(manifest, at_stage(|()| Effect::LoseReply), arm),
         definition(PROCESS, "gets error {word}")
             .with_synonyms("fails failure rejected statement query request")
-            .doc("Replies with an error instead of forwarding the stage's call. The error is an HTTP \
-             status, an SQS error name or an SQLSTATE.")
-            .example("Given the worker gets error InternalError at deleted of any message every time")
+            .doc(
+                "Replies with an error instead of forwarding the stage's call. The error is an \
+                 HTTP status, an SQS error name or an SQLSTATE.",
+            )
+            .example(
+                "Given the worker gets error InternalError at deleted of any message every time",
+            )
             .read_and_run(manifest, at_stage(Effect::ErrorReply), arm),
         definition(PROCESS, "is delayed by {duration}")
             .with_synonyms("slow slower late latency")
@@ -78,12 +92,19 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .read_and_run(manifest, at_stage(Effect::Delay), arm),
         definition(PROCESS, "sends a duplicate request")
             .doc("Delivers the stage's call to the dependency twice. Not supported for databases.")
-            .example("Given the publisher sends a duplicate request at accepted of each message once")
+            .example(
+                "Given the publisher sends a duplicate request at accepted of each message once",
+            )
             .read_and_run(manifest, at_stage(|()| Effect::Duplicate), arm),
         definition(PROCESS, "has its batch entry rejected with {word}")
-            .doc("Removes the message's entry from a batch and reports it as failed. The other \
-             entries reach the queue.")
-            .example("Given the publisher has its batch entry rejected with InternalError at accepted of M3 once")
+            .doc(
+                "Removes the message's entry from a batch and reports it as failed. The other \
+                 entries reach the queue.",
+            )
+            .example(
+                "Given the publisher has its batch entry rejected with InternalError at accepted \
+                 of M3 once",
+            )
             .read_and_run(manifest, at_stage(Effect::RejectEntry), arm),
     ]
 }
@@ -97,9 +118,9 @@ pub(super) fn holds(manifest: &Arc<Manifest>) -> Vec<Step> {
         .also(StepKind::When)
         .doc(
             "Blocks the process at the first stage until the second message has reached the \
-             second stage. Normally, the process continues at once if that has already \
-             happened. The exception is a process that waits for its own message at one of its \
-             own stages. It always waits until that stage is reached again.",
+             second stage. Normally, the process continues at once if that has already happened. \
+             The exception is a process that waits for its own message at one of its own stages. \
+             It always waits until that stage is reached again.",
         )
         .example("Given the worker-1 is held at processing of M1 until M2 has reached committed")
         .read_and_run(
@@ -111,7 +132,8 @@ pub(super) fn holds(manifest: &Arc<Manifest>) -> Vec<Step> {
             },
         ),
         StepDefinition::given(
-            "the {process} is held at {stage} of {message} until {message} has finished or is blocked",
+            "the {process} is held at {stage} of {message} until {message} has finished or is \
+             blocked",
         )
         .also(StepKind::When)
         .with_synonyms("race overtakes concurrently waits lock")
@@ -123,8 +145,16 @@ pub(super) fn holds(manifest: &Arc<Manifest>) -> Vec<Step> {
         .example("Given the worker is held at processing of M1 until M2 has finished or is blocked")
         .read_and_run(
             manifest,
-            |manifest: &Manifest, process: ProcessRef, at: StageName, held: MessageName, other: MessageName| {
-                let fault = Frequency::ONCE.fault(Effect::HoldForJob(other), point(manifest, process, at)?, MessageFilter::Only(vec![held]));
+            |manifest: &Manifest,
+             process: ProcessRef,
+             at: StageName,
+             held: MessageName,
+             other: MessageName| {
+                let fault = Frequency::ONCE.fault(
+                    Effect::HoldForJob(other),
+                    point(manifest, process, at)?,
+                    MessageFilter::Only(vec![held]),
+                );
                 validate(manifest, fault)
             },
             arm,
@@ -142,22 +172,27 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             .also(StepKind::When)
             .doc(
                 "Makes the queue redeliver the message while it is still in flight, as a standard \
-             queue may.",
+                 queue may.",
             )
             .example("Given the visibility timeout of M1 expires at processing once")
             .read_and_run(manifest, parse_redelivery, arm),
         StepDefinition::given("the queue delivers {message} twice")
             .alias("{message} is delivered twice")
             .with_synonyms("redelivers again duplicate")
-            .doc("Holds the consumer when it first reaches a stage with the message, and delivers the \
-             message to a second instance. The first goes on when that one has finished or is blocked.")
+            .doc(
+                "Holds the consumer when it first reaches a stage with the message, and delivers \
+                 the message to a second instance. The first goes on when that one has finished \
+                 or is blocked.",
+            )
             .example("Given the queue delivers M1 twice")
             .run(deliver_twice)
-            .with_check(manifest, |manifest: &Manifest, _: MessageName| consumer(manifest).map(drop)),
+            .with_check(manifest, |manifest: &Manifest, _: MessageName| {
+                consumer(manifest).map(drop)
+            }),
         StepDefinition::given("the {process} is killed at {int} of its first {int} stages")
             .doc(
-                "Sends SIGKILL on N of the first M times that the process reaches any stage. \
-                 The scenario's seed determines which times are chosen.",
+                "Sends SIGKILL on N of the first M times that the process reaches any stage. The \
+                 scenario's seed determines which times are chosen.",
             )
             .example("Given the publisher is killed at 10 of its first 100 stages")
             .run(
@@ -182,8 +217,8 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             .with_synonyms("prefork fork subprocess")
             .doc(
                 "Sends SIGKILL only to the child process that reaches the stage, like an \
-             out-of-memory kill in a prefork pool. If the main process reaches the stage \
-             instead, the scenario is inconclusive.",
+                 out-of-memory kill in a prefork pool. If the main process reaches the stage \
+                 instead, the scenario is inconclusive.",
             )
             .example("Given a child of the worker is killed at processing of M3 once")
             .read_and_run(manifest, at_stage(|()| Effect::KillChild), arm),
@@ -196,8 +231,8 @@ pub(super) fn recoveries() -> Vec<Step> {
         StepDefinition::when("the held {process} resumes")
             .fault_follow_up()
             .doc(
-                "Waits until an instance of the process is held at a stage, then releases all held \
-             instances. If none is ever held, the scenario is inconclusive.",
+                "Waits until an instance of the process is held at a stage, then releases all \
+                 held instances. If none is ever held, the scenario is inconclusive.",
             )
             .example("When the held worker resumes")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {

@@ -11,48 +11,79 @@ pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::when("the {process} gets/receives {signal}")
             .with_synonyms("receives sent kill signal")
-            .doc("Sends the signal to one instance (`worker-2`), or to all instances of the process.")
+            .doc(
+                "Sends the signal to one instance (`worker-2`), or to all instances of the \
+                 process.",
+            )
             .example("When the worker-2 gets SIGSTOP")
             .run(send),
         StepDefinition::when("the {process} is suspended permanently")
-            .with_synonyms("stopped forever hangs freezes frozen paused never continues sigstop stuck ever")
-            .doc("Sends SIGSTOP to one instance, or to all instances of the process, and never \
-             resumes them. Their in-flight messages become visible immediately. Suspended \
-             instances do not prevent the system from being idle.")
+            .with_synonyms(
+                "stopped forever hangs freezes frozen paused never continues sigstop stuck ever",
+            )
+            .doc(
+                "Sends SIGSTOP to one instance, or to all instances of the process, and never \
+                 resumes them. Their in-flight messages become visible immediately. Suspended \
+                 instances do not prevent the system from being idle.",
+            )
             .example("When the worker-1 is suspended permanently")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
-                let suspension = world.running().await?.suspend_permanently(&process.role, process.instance);
+                let suspension = world
+                    .running()
+                    .await?
+                    .suspend_permanently(&process.role, process.instance);
                 suspension.await.map_err(StepError::harness_error)
             }),
         StepDefinition::when("the {process} is suspended")
-            .doc("Sends SIGSTOP to one instance, or to all instances of the process. Undo it with `the worker resumes`.")
+            .doc(
+                "Sends SIGSTOP to one instance, or to all instances of the process. Undo it with \
+                 `the worker resumes`.",
+            )
             .example("When the worker is suspended")
-            .run(async |world: &mut ScenarioWorld, process: ProcessRef| send(world, process, Signal::SIGSTOP).await),
+            .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
+                send(world, process, Signal::SIGSTOP).await
+            }),
         StepDefinition::when("the {process} resumes")
             .fault_follow_up()
             .doc("Sends SIGCONT to a suspended process.")
             .example("When the worker-1 resumes")
-            .run(async |world: &mut ScenarioWorld, process: ProcessRef| send(world, process, Signal::SIGCONT).await),
+            .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
+                send(world, process, Signal::SIGCONT).await
+            }),
         StepDefinition::when("the {process} holding {message} gets/receives {signal}")
             .doc("Sends the signal to the instance that has the message in flight.")
             .example("When the worker holding M3 gets SIGTERM")
             .run(send_to_holder),
         StepDefinition::when("the {process} holding {message} is suspended permanently")
-            .with_synonyms("stopped forever hangs freezes frozen paused never continues sigstop stuck")
-            .doc("Permanently suspends the instance that has the message in flight. See `the \
-             worker-1 is suspended permanently`.")
+            .with_synonyms(
+                "stopped forever hangs freezes frozen paused never continues sigstop stuck",
+            )
+            .doc(
+                "Permanently suspends the instance that has the message in flight. See `the \
+                 worker-1 is suspended permanently`.",
+            )
             .example("When the worker holding M1 is suspended permanently")
-            .run(async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
-                let holder = holder(world, &process, &message).await?;
-                let suspension = world.running().await?.suspend_permanently(&holder.role, Some(holder.instance));
-                suspension.await.map_err(StepError::harness_error)
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
+                    let holder = holder(world, &process, &message).await?;
+                    let suspension = world
+                        .running()
+                        .await?
+                        .suspend_permanently(&holder.role, Some(holder.instance));
+                    suspension.await.map_err(StepError::harness_error)
+                },
+            ),
         StepDefinition::when("the {process} holding {message} is killed")
-            .doc("Sends SIGKILL to the instance that has the message in flight. The harness restarts it.")
+            .doc(
+                "Sends SIGKILL to the instance that has the message in flight. The harness \
+                 restarts it.",
+            )
             .example("When the worker holding M3 is killed")
-            .run(async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
-                send_to_holder(world, process, message, Signal::SIGKILL).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
+                    send_to_holder(world, process, message, Signal::SIGKILL).await
+                },
+            ),
     ]
 }
 

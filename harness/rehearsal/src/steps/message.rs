@@ -14,36 +14,50 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::given(DECLARE_MESSAGES)
             .alias("the/a message {message}")
             .alias("{how_many} message(s)")
-            .doc("Declares messages. By default, their content comes from the first entry of \
-             `messages.kinds`.")
+            .doc(
+                "Declares messages. By default, their content comes from the first entry of \
+                 `messages.kinds`.",
+            )
             .example("Given the messages M1 to M5")
             .run(declare),
         StepDefinition::given("{messages} carry/carries {kind} content")
             .alias("{messages} is/are {kind}")
             .doc("Sets the content of the messages to an entry of `messages.kinds`.")
             .example("Given M3 is poison")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, kind: String| {
-                world.check_declared(&messages)?;
-                for message in &messages {
-                    world.plan("the content of a message")?.declare(message, &kind);
-                }
-                Ok(())
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, kind: String| {
+                    world.check_declared(&messages)?;
+                    for message in &messages {
+                        world
+                            .plan("the content of a message")?
+                            .declare(message, &kind);
+                    }
+                    Ok(())
+                },
+            ),
         StepDefinition::when("all messages are submitted")
             .submission()
             .with_synonyms("submit send post enqueue everything i")
-            .doc("Submits all declared messages in order. If there are more than 50, submits 16 at a \
-             time. Messages are always submitted one at a time if a queue is FIFO or a fault \
-             targets submissions.")
+            .doc(
+                "Submits all declared messages in order. If there are more than 50, submits 16 at \
+                 a time. Messages are always submitted one at a time if a queue is FIFO or a \
+                 fault targets submissions.",
+            )
             .example("When all messages are submitted")
-            .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), Concurrency::Auto).await),
+            .run(async |world: &mut ScenarioWorld| {
+                submit(world, &world.declared(), Concurrency::Auto).await
+            }),
         StepDefinition::when("all messages are submitted one after the other")
             .submission()
             .with_synonyms("submit send in order sequentially each")
-            .doc("Submits all declared messages in order, waiting for each response before sending \
-             the next.")
+            .doc(
+                "Submits all declared messages in order, waiting for each response before sending \
+                 the next.",
+            )
             .example("When all messages are submitted one after the other")
-            .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), Concurrency::Exactly(1)).await),
+            .run(async |world: &mut ScenarioWorld| {
+                submit(world, &world.declared(), Concurrency::Exactly(1)).await
+            }),
         StepDefinition::when("all messages are submitted {int} at a time")
             .submission()
             .with_synonyms("submit send parallel concurrently at once together")
@@ -51,7 +65,9 @@ pub(super) fn definitions() -> Vec<Step> {
             .example("When all messages are submitted 16 at a time")
             .run(async |world: &mut ScenarioWorld, concurrency: usize| {
                 if concurrency == 0 {
-                    return Err(StepError::invalid("the number of concurrent submissions must be at least 1"));
+                    return Err(StepError::invalid(
+                        "the number of concurrent submissions must be at least 1",
+                    ));
                 }
                 submit(world, &world.declared(), Concurrency::Exactly(concurrency)).await
             }),
@@ -162,14 +178,14 @@ fn submission_error(
              `the client submits {message} until it gets a job ID`"
         )),
         RejectionCause::Harness => StepError::harness_error(std::io::Error::other(format!(
-            "{message} got no response ({reason}) because the scenario is holding the {role}; \
-             use `the client submits {message} and gets no response`{}",
+            "{message} got no response ({reason}) because the scenario is holding the {role}; use \
+             `the client submits {message} and gets no response`{}",
             rehearsal.describe_active_faults()
         ))),
         RejectionCause::Request => {
             StepError::invalid(format!("{message} was not accepted: {reason}")).with_help(format!(
-                "check that `messages.submit` in the manifest describes a request that the \
-                 {role} accepts"
+                "check that `messages.submit` in the manifest describes a request that the {role} \
+                 accepts"
             ))
         }
         RejectionCause::Command => StepError::harness_error(format!(

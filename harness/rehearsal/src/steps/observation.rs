@@ -14,21 +14,35 @@ pub(super) fn live_steps() -> Vec<Step> {
     vec![
         StepDefinition::then("the {observation} of {message} becomes {string} within {duration}")
             .also(StepKind::When)
-            .doc("Polls the observation until it has this value. Fails if that takes longer than the \
-             duration.")
+            .doc(
+                "Polls the observation until it has this value. Fails if that takes longer than \
+                 the duration.",
+            )
             .example("Then the client state of M1 becomes \"succeeded\" within 10s")
             .untimed()
-            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String, timeout: Duration| {
-                let actual = if is_skipped(world, timeout) {
-                    poll_skipping(world, &name, &message, &expected, timeout).await?
-                } else {
-                    poll(world, &name, &message, &expected, timeout).await?
-                };
-                if actual != expected {
-                    world.record_missed_deadline();
-                }
-                check_equal(&name, &message, &expected, &actual, &format!(" within {timeout:?}"))
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       name: String,
+                       message: MessageName,
+                       expected: String,
+                       timeout: Duration| {
+                    let actual = if is_skipped(world, timeout) {
+                        poll_skipping(world, &name, &message, &expected, timeout).await?
+                    } else {
+                        poll(world, &name, &message, &expected, timeout).await?
+                    };
+                    if actual != expected {
+                        world.record_missed_deadline();
+                    }
+                    check_equal(
+                        &name,
+                        &message,
+                        &expected,
+                        &actual,
+                        &format!(" within {timeout:?}"),
+                    )
+                },
+            ),
         StepDefinition::when("the {observation} of {message} becomes {string}")
             .also(StepKind::Then)
             .doc("Polls the observation until it has this value.")
@@ -42,9 +56,20 @@ pub(super) fn live_steps() -> Vec<Step> {
             .also(StepKind::When)
             .doc("Checks the observation immediately, without waiting for the system to be idle.")
             .example("Then the client state of M1 is still \"pending\"")
-            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String| {
-                check_equal(&name, &message, &expected, &read_now(world, &name, &message).await?, "")
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       name: String,
+                       message: MessageName,
+                       expected: String| {
+                    check_equal(
+                        &name,
+                        &message,
+                        &expected,
+                        &read_now(world, &name, &message).await?,
+                        "",
+                    )
+                },
+            ),
     ]
 }
 
@@ -58,25 +83,43 @@ pub(super) fn idle_steps() -> Vec<Step> {
         StepDefinition::then("the {observation} of {message} is {int}")
             .doc("Waits until the system is idle, then compares the observation with a number.")
             .example("Then the stored failure count of M3 is 3")
-            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: i64| {
-                compare(world, name, message, expected.to_string()).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       name: String,
+                       message: MessageName,
+                       expected: i64| {
+                    compare(world, name, message, expected.to_string()).await
+                },
+            ),
         StepDefinition::then("the {observation} of {message} equals the submitted content")
-            .doc("Checks that the observation is byte-for-byte equal to the content that was submitted.")
+            .doc(
+                "Checks that the observation is byte-for-byte equal to the content that was \
+                 submitted.",
+            )
             .example("Then the stored content of M3 equals the submitted content")
-            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName| {
-                let submitted = world.wait_until_idle().await?.content_of(&message);
-                check_bytes(world, &name, &message, submitted.unwrap_or_default()).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, name: String, message: MessageName| {
+                    let submitted = world.wait_until_idle().await?.content_of(&message);
+                    check_bytes(world, &name, &message, submitted.unwrap_or_default()).await
+                },
+            ),
         StepDefinition::then("the {observation} of {message} equals the delivered body")
-            .doc("Checks that the observation is byte-for-byte equal to the body that the queue delivered.")
+            .doc(
+                "Checks that the observation is byte-for-byte equal to the body that the queue \
+                 delivered.",
+            )
             .example("Then the stored body of M3 equals the delivered body")
-            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName| {
-                let Some(delivered) = world.wait_until_idle().await?.delivered_body(&message) else {
-                    return Err(StepError::failed(format!("{message} was never delivered by a queue")));
-                };
-                check_bytes(world, &name, &message, delivered.into_bytes()).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, name: String, message: MessageName| {
+                    let Some(delivered) = world.wait_until_idle().await?.delivered_body(&message)
+                    else {
+                        return Err(StepError::failed(format!(
+                            "{message} was never delivered by a queue"
+                        )));
+                    };
+                    check_bytes(world, &name, &message, delivered.into_bytes()).await
+                },
+            ),
     ]
 }
 

@@ -32,9 +32,9 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(
             "refuses connections",
-            "Refuses new connections. Open connections can complete at most one more call. \
-             If the scenario counts calls to this dependency, new connections are accepted and \
-             then reset, so that they can be recorded.",
+            "Refuses new connections. Open connections can complete at most one more call. If the \
+             scenario counts calls to this dependency, new connections are accepted and then \
+             reset, so that they can be recorded.",
         )
         .alias("the {dependency} goes down")
         .with_synonyms(
@@ -99,7 +99,7 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         definition(
             "responds/replies/fails with {string}",
             "Responds to every call with this error, such as an SQLSTATE or an SQS error name, \
-         instead of forwarding it.",
+             instead of forwarding it.",
         )
         .with_synonyms(
             "returns return responds responding replies error errors fails status throttles",
@@ -148,33 +148,53 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
 /// Returns the outages that affect the real server, and the step that ends an outage.
 pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        definition("freezes", "Suspends the dependency's server with SIGSTOP. The scenario gets a dedicated server.")
-            .with_synonyms("frozen paused pause")
-            .example("When the database freezes")
-            .read_and_run(manifest, outage_parser(|()| Effect::Freeze), start_outage),
-        definition("crashes", "Kills the dependency's server. When the outage ends, the server restarts with the data \
-         that it had acknowledged. The scenario gets a dedicated server.")
-            .with_synonyms("crash kill sigkill")
-            .example("When the database crashes")
-            .read_and_run(manifest, outage_parser(|()| Effect::Crash), start_outage),
+        definition(
+            "freezes",
+            "Suspends the dependency's server with SIGSTOP. The scenario gets a dedicated server.",
+        )
+        .with_synonyms("frozen paused pause")
+        .example("When the database freezes")
+        .read_and_run(manifest, outage_parser(|()| Effect::Freeze), start_outage),
+        definition(
+            "crashes",
+            "Kills the dependency's server. When the outage ends, the server restarts with the \
+             data that it had acknowledged. The scenario gets a dedicated server.",
+        )
+        .with_synonyms("crash kill sigkill")
+        .example("When the database crashes")
+        .read_and_run(manifest, outage_parser(|()| Effect::Crash), start_outage),
         StepDefinition::when(RESTARTS)
-            .doc("Kills the dependency's server, starts it again and waits until it answers again. Acknowledged writes survive. Any other outage of the dependency ends too.")
+            .doc(
+                "Kills the dependency's server, starts it again and waits until it answers again. \
+                 Acknowledged writes survive. Any other outage of the dependency ends too.",
+            )
             .example("When the database is restarted")
-            .read_and_run(manifest, |manifest: &Manifest, dependency: DependencyName| {
-                let crash = unconditional_outage(manifest, dependency.clone(), Effect::Crash, false);
-                // Make the crash optional, so that the scenario can pass even if no call arrives
-                // while the server is down.
-                crash.map(|crash| (dependency, crash.with_optional(true)))
-            }, restart),
+            .read_and_run(
+                manifest,
+                |manifest: &Manifest, dependency: DependencyName| {
+                    let crash =
+                        unconditional_outage(manifest, dependency.clone(), Effect::Crash, false);
+                    // Make the crash optional, so that the scenario can pass even if no call arrives
+                    // while the server is down.
+                    crash.map(|crash| (dependency, crash.with_optional(true)))
+                },
+                restart,
+            ),
         StepDefinition::given("the {dependency} has a dedicated server")
             .fault_follow_up()
-            .doc("Gives the dependency a server that no other scenario uses. This step is only \
-             needed if Rust code stops the server through `run_steps`.")
+            .doc(
+                "Gives the dependency a server that no other scenario uses. This step is only \
+                 needed if Rust code stops the server through `run_steps`.",
+            )
             .example("Given the database has a dedicated server")
-            .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
-                world.plan("which servers are dedicated")?.dedicated(dependency);
-                Ok(())
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, dependency: DependencyName| {
+                    world
+                        .plan("which servers are dedicated")?
+                        .dedicated(dependency);
+                    Ok(())
+                },
+            ),
         StepDefinition::when("the {dependency} recovers")
             .fault_follow_up()
             .doc("Ends all outages of the dependency and waits until it answers again.")
@@ -182,8 +202,10 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             .run(end_outage),
         StepDefinition::when("the outage of the {dependency} has ended")
             .fault_follow_up()
-            .doc("Waits until every outage of the dependency has met its `until` condition and the \
-             dependency answers again.")
+            .doc(
+                "Waits until every outage of the dependency has met its `until` condition and the \
+                 dependency answers again.",
+            )
             .example("When the outage of the partner has ended")
             .run(wait_for_end_of_outages),
     ]
@@ -191,7 +213,8 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
 
 #[track_caller]
 fn definition(behavior: &str, doc: &str) -> StepDefinition {
-    let table = "An optional table can set `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`.";
+    let table = "An optional table can set `only`, `of`, `for`, `one message in`, `from`, `until` \
+                 and `optional`.";
     let definition = StepDefinition::given(format!("the {{dependency}} {behavior}"));
     definition
         .also(StepKind::When)

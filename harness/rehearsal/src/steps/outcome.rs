@@ -22,8 +22,10 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .alias("{messages} is/are {state}")
             .alias("{messages} is/are marked as {state}")
             .with_synonyms("done finally processed exactly succeeded")
-            .doc("Checks that each message is in this terminal state and no other. States from \
-             before the message's last replay are ignored.")
+            .doc(
+                "Checks that each message is in this terminal state and no other. States from \
+                 before the message's last replay are ignored.",
+            )
             .example("Then M4 and M5 finished as completed")
             .run(check_state),
         StepDefinition::when("{messages} is/are {state}")
@@ -31,42 +33,60 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .with_synonyms("wait until after finished")
             .doc("Waits until each message has reached the stage of this terminal state.")
             .example("When M1 is completed")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, state: String| {
-                let stage = world.manifest().terminal[&state].stage.clone();
-                wait_for_stage(world, messages, stage, 1).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, state: String| {
+                    let stage = world.manifest().terminal[&state].stage.clone();
+                    wait_for_stage(world, messages, stage, 1).await
+                },
+            ),
         StepDefinition::then("{messages} is/are {state} as/with {string}")
             .with_synonyms("label reason because")
-            .doc("Checks that each message is in this terminal state, and that the state's stage \
-             captured this label for it.")
+            .doc(
+                "Checks that each message is in this terminal state, and that the state's stage \
+                 captured this label for it.",
+            )
             .example("Then M3 is quarantined as \"attempt limit\"")
             .run(check_label)
-            .with_check(manifest, |manifest: &Manifest, _: Messages, state: String, label: String| {
-                check_has_label(manifest, &state, &label)
-            }),
+            .with_check(
+                manifest,
+                |manifest: &Manifest, _: Messages, state: String, label: String| {
+                    check_has_label(manifest, &state, &label)
+                },
+            ),
         StepDefinition::then("{messages} is/are not {outcome}")
             .alias("{messages} is/are not marked as {outcome}")
             .alias("{messages} did not finish as {outcome}")
-            .doc("Checks that none of the messages is in this terminal state, or has reached this stage.")
+            .doc(
+                "Checks that none of the messages is in this terminal state, or has reached this \
+                 stage.",
+            )
             .example("Then M1 is not quarantined")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, outcome: String| {
-                world.check_submitted(&messages).await?;
-                let having = messages_with(world, &outcome).await?;
-                let found = messages.iter().find(|message| having.contains(*message));
-                found.map_or(Ok(()), |message| Err(failure(world, message, &format!("is {outcome}"))))
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, outcome: String| {
+                    world.check_submitted(&messages).await?;
+                    let having = messages_with(world, &outcome).await?;
+                    let found = messages.iter().find(|message| having.contains(*message));
+                    found.map_or(Ok(()), |message| {
+                        Err(failure(world, message, &format!("is {outcome}")))
+                    })
+                },
+            ),
         StepDefinition::then("{count} message(s) is/are {outcome}")
             .with_synonyms("jobs number")
             .doc("Counts the messages that are in this terminal state, or have reached this stage.")
             .example("Then 4 messages are completed")
-            .run(async |world: &mut ScenarioWorld, expected: Count, outcome: String| {
-                let having = messages_with(world, &outcome).await?;
-                expected.check(format!("{outcome} messages"), having.len())
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, expected: Count, outcome: String| {
+                    let having = messages_with(world, &outcome).await?;
+                    expected.check(format!("{outcome} messages"), having.len())
+                },
+            ),
         StepDefinition::then("no message(s) is/are lost")
             .with_synonyms("nothing dropped missing")
-            .doc("Checks that every accepted message is in a terminal state, is parked, or is still in \
-             a queue. A dead-letter queue counts too.")
+            .doc(
+                "Checks that every accepted message is in a terminal state, is parked, or is \
+                 still in a queue. A dead-letter queue counts too.",
+            )
             .example("Then no message is lost")
             .run(async |world: &mut ScenarioWorld| {
                 let observer = world.wait_until_idle().await?.observer();
@@ -78,12 +98,18 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .with_check(manifest, |manifest: &Manifest| {
                 let error = StepError::invalid("cannot tell whether a message has finished");
                 let error = error.with_help("define a state under `terminal` in the manifest");
-                if manifest.terminal.is_empty() { Err(error) } else { Ok(()) }
+                if manifest.terminal.is_empty() {
+                    Err(error)
+                } else {
+                    Ok(())
+                }
             }),
         StepDefinition::then("{messages} is/are in the dead-letter queue")
             .with_synonyms("dlq moved")
-            .doc("Checks that a dead-letter queue holds each message. If other queues hold messages \
-             too, the scenario is inconclusive.")
+            .doc(
+                "Checks that a dead-letter queue holds each message. If other queues hold \
+                 messages too, the scenario is inconclusive.",
+            )
             .example("Then M1 is in the dead-letter queue")
             .run(check_dead_letters),
     ]

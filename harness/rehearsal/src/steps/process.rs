@@ -17,8 +17,8 @@ pub(super) fn control() -> Vec<Step> {
             .fault()
             .with_synonyms("stops shutdown terminated shut sigterm")
             .doc(
-                "Sends SIGTERM to every instance, then SIGKILL after the grace period. The process \
-             stays down until a step starts it.",
+                "Sends SIGTERM to every instance, then SIGKILL after the grace period. The \
+                 process stays down until a step starts it.",
             )
             .example("When the worker is stopped")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
@@ -64,7 +64,7 @@ pub(super) fn control() -> Vec<Step> {
             .with_synonyms("crashes crash dies die sigkill oom kill")
             .doc(
                 "Sends SIGKILL to one instance (`worker-2`), or to all instances of the process. \
-             The harness restarts them.",
+                 The harness restarts them.",
             )
             .example("When the publisher is killed")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
@@ -88,9 +88,9 @@ pub(super) fn crashes() -> Vec<Step> {
             .with_synonyms("may allowed dies crashes exits exit itself unexpected death crash")
             .also(StepKind::When)
             .doc(
-                "Allows the process, or one instance of it, to exit on its own from this step \
-                 on. The harness restarts the process, unless it exits five times in a row \
-                 before becoming ready. To require a crash, add `the worker crashed 1 time`.",
+                "Allows the process, or one instance of it, to exit on its own from this step on. \
+                 The harness restarts the process, unless it exits five times in a row before \
+                 becoming ready. To require a crash, add `the worker crashed 1 time`.",
             )
             .example("Given the worker is expected to crash")
             .run(
@@ -103,8 +103,8 @@ pub(super) fn crashes() -> Vec<Step> {
             .alias("the {process} was killed {count} time(s)")
             .also(StepKind::When)
             .doc(
-                "Counts how often the process died: of a signal that a fault or a step sent, or by \
-                 itself. A graceful exit after a stop request does not count.",
+                "Counts how often the process died: of a signal that a fault or a step sent, or \
+                 by itself. A graceful exit after a stop request does not count.",
             )
             .example("Then the worker crashed 3 times")
             .run(check_crash_count),

@@ -12,60 +12,95 @@ use super::{Messages, ScenarioWorld, Step};
 pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::then("the {process} stopped polling after {signal}")
-            .doc("Checks that no incarnation of the process polled the queue after getting the \
-             signal. If none got the signal, the scenario is inconclusive.")
+            .doc(
+                "Checks that no incarnation of the process polled the queue after getting the \
+                 signal. If none got the signal, the scenario is inconclusive.",
+            )
             .example("Then the worker stopped polling after SIGTERM")
-            .run(async |world: &mut ScenarioWorld, role: RoleName, signal: Signal| {
-                let history = world.wait_until_idle().await?.history();
-                match history.read(|entries| received_after(entries, &role, signal.as_str())) {
-                    (0, _) => Err(StepError::inconclusive(format!("cannot check polling after {signal}: the {role} never got that signal"))),
+            .run(
+                async |world: &mut ScenarioWorld, role: RoleName, signal: Signal| {
+                    let history = world.wait_until_idle().await?.history();
+                    match history.read(|entries| received_after(entries, &role, signal.as_str())) {
+                        (0, _) => Err(StepError::inconclusive(format!(
+                            "cannot check polling after {signal}: the {role} never got that signal"
+                        ))),
+                        (_, None) => Ok(()),
+                        (_, Some(seq)) => Err(StepError::failed(format!(
+                            "the {role} polled the queue after {signal} (history: {seq})"
+                        ))),
+                    }
+                },
+            ),
+        StepDefinition::then("no receipt handle was used after a delete or release")
+            .doc(
+                "Checks that the system stopped using each receipt handle once it had deleted or \
+                 released the message. If no message was deleted or released, the scenario is \
+                 inconclusive.",
+            )
+            .example("Then no receipt handle was used after a delete or release")
+            .run(async |world: &mut ScenarioWorld| {
+                match world
+                    .wait_until_idle()
+                    .await?
+                    .history()
+                    .read(find_reused_receipt)
+                {
+                    (0, None) => Err(StepError::inconclusive(
+                        "no message was deleted or released, so there are no receipt handles to \
+                         check",
+                    )),
                     (_, None) => Ok(()),
-                    (_, Some(seq)) => Err(StepError::failed(format!("the {role} polled the queue \
-                        after {signal} (history: {seq})"))),
+                    (_, Some((closed, reused))) => Err(StepError::failed(format!(
+                        "a receipt handle was used after its message was deleted or released \
+                         (history: {closed}, {reused})"
+                    ))),
                 }
             }),
-        StepDefinition::then("no receipt handle was used after a delete or release")
-            .doc("Checks that the system stopped using each receipt handle once it had deleted or \
-             released the message. If no message was deleted or released, the scenario is \
-             inconclusive.")
-            .example("Then no receipt handle was used after a delete or release")
-            .run(async |world: &mut ScenarioWorld| match world.wait_until_idle().await?.history().read(find_reused_receipt) {
-                (0, None) => Err(StepError::inconclusive("no message was deleted or released, so there are no receipt handles to check")),
-                (_, None) => Ok(()),
-                (_, Some((closed, reused))) => Err(StepError::failed(format!(
-                    "a receipt handle was used after its message was deleted or released \
-                     (history: {closed}, {reused})"
-                ))),
-            }),
         StepDefinition::then("the visibility timeout of {message} was extended {count} time(s)")
-            .doc("Counts how often the visibility timeout of the message was extended. If the \
-             message was never submitted and the expected range includes 0, the scenario is \
-             inconclusive.")
+            .doc(
+                "Counts how often the visibility timeout of the message was extended. If the \
+                 message was never submitted and the expected range includes 0, the scenario is \
+                 inconclusive.",
+            )
             .example("Then the visibility timeout of M1 was extended at least 2 times")
-            .run(async |world: &mut ScenarioWorld, target: MessageName, expected: Count| {
-                world.check_countable(std::slice::from_ref(&target), expected).await?;
-                world.wait_until_idle().await?;
-                let extensions = world.find_entries(|event| {
-                    matches!(event, Event::VisibilityChanged { message: Some(message), .. }
+            .run(
+                async |world: &mut ScenarioWorld, target: MessageName, expected: Count| {
+                    world
+                        .check_countable(std::slice::from_ref(&target), expected)
+                        .await?;
+                    world.wait_until_idle().await?;
+                    let extensions = world.find_entries(|event| {
+                        matches!(event, Event::VisibilityChanged { message: Some(message), .. }
                         if *message == target)
-                });
-                expected.check(format!("visibility timeout extensions of {target}"), extensions.len())
-            }),
+                    });
+                    expected.check(
+                        format!("visibility timeout extensions of {target}"),
+                        extensions.len(),
+                    )
+                },
+            ),
         StepDefinition::then("{messages} was/were sent {count} time(s)")
-            .doc("Counts how often each message was successfully sent to a queue. Accepts a number \
-             or a range such as `1 to 2`, `at least 2` or `at most 4`.")
+            .doc(
+                "Counts how often each message was successfully sent to a queue. Accepts a number \
+                 or a range such as `1 to 2`, `at least 2` or `at most 4`.",
+            )
             .example("Then M1 was sent 1 to 2 times")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, expected: Count| {
-                world.check_countable(&messages, expected).await?;
-                world.snapshot().await?;
-                world.check_queues_observable()?;
-                world.running().await?.observer().ledger(|ledger| {
-                    messages.iter().try_for_each(|message| {
-                        let sent = ledger.accounts.get(message).map_or(0, |account| account.sent.len());
-                        expected.check(format!("sends of {message}"), sent)
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, expected: Count| {
+                    world.check_countable(&messages, expected).await?;
+                    world.snapshot().await?;
+                    world.check_queues_observable()?;
+                    world.running().await?.observer().ledger(|ledger| {
+                        messages.iter().try_for_each(|message| {
+                            let sent = ledger
+                                .accounts
+                                .get(message)
+                                .map_or(0, |account| account.sent.len());
+                            expected.check(format!("sends of {message}"), sent)
+                        })
                     })
-                })
-            }),
+                },
+            ),
     ]
 }
 

@@ -15,64 +15,121 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::given("the {setting} is {word}")
             .doc("Overrides a setting from the manifest for this scenario.")
             .example("Given the attempt limit is 5")
-            .run(async |world: &mut ScenarioWorld, setting: String, value: String| {
-                world.plan(&format!("the {setting}"))?.set(&setting, &value);
-                Ok(())
-            })
-            .with_check(manifest, |manifest: &Manifest, name: String, value: String| {
-                let unused = manifest.unused_settings.contains(&name).then(|| unused_setting_error(&name));
-                check_value(manifest, &name, &value, unused)
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, setting: String, value: String| {
+                    world.plan(&format!("the {setting}"))?.set(&setting, &value);
+                    Ok(())
+                },
+            )
+            .with_check(
+                manifest,
+                |manifest: &Manifest, name: String, value: String| {
+                    let unused = manifest
+                        .unused_settings
+                        .contains(&name)
+                        .then(|| unused_setting_error(&name));
+                    check_value(manifest, &name, &value, unused)
+                },
+            ),
         StepDefinition::given("the {setting} of the {process} is {word}")
             .with_synonyms("one instance only other different worker-2 differs own")
-            .doc("Overrides a setting for one process, or one instance of it, in this scenario. The \
-             value applies to that process's command and environment.")
+            .doc(
+                "Overrides a setting for one process, or one instance of it, in this scenario. \
+                 The value applies to that process's command and environment.",
+            )
             .example("Given the attempt limit of the worker-2 is 5")
-            .run(async |world: &mut ScenarioWorld, setting: String, target: ProcessRef, value: String| {
-                world.plan(&format!("the {setting}"))?.overrides().set(target.role, target.instance, &setting, &value);
-                Ok(())
-            })
-            .with_check(manifest, |manifest: &Manifest, name: String, role: RoleName, value: String| {
-                check_value(manifest, &name, &value, check_used_by(manifest, &name, &role))
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       setting: String,
+                       target: ProcessRef,
+                       value: String| {
+                    world.plan(&format!("the {setting}"))?.overrides().set(
+                        target.role,
+                        target.instance,
+                        &setting,
+                        &value,
+                    );
+                    Ok(())
+                },
+            )
+            .with_check(
+                manifest,
+                |manifest: &Manifest, name: String, role: RoleName, value: String| {
+                    check_value(
+                        manifest,
+                        &name,
+                        &value,
+                        check_used_by(manifest, &name, &role),
+                    )
+                },
+            ),
         StepDefinition::given("the variable {word} of the {process} is {string}")
             .with_synonyms("environment env one instance only different")
-            .doc("Sets an environment variable for one process, or one instance of it, in this scenario.")
+            .doc(
+                "Sets an environment variable for one process, or one instance of it, in this \
+                 scenario.",
+            )
             .example("Given the variable TZ of the worker-2 is \"Asia/Tokyo\"")
-            .run(async |world: &mut ScenarioWorld, name: String, target: ProcessRef, value: String| {
-                let overrides = world.plan("environment variables")?.overrides();
-                overrides.set_variable(target.role, target.instance, &name, &value);
-                Ok(())
-            })
-            .with_check(manifest, |_: &Manifest, name: String, _: RoleName, value: String| check_variable(&name, &value)),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       name: String,
+                       target: ProcessRef,
+                       value: String| {
+                    let overrides = world.plan("environment variables")?.overrides();
+                    overrides.set_variable(target.role, target.instance, &name, &value);
+                    Ok(())
+                },
+            )
+            .with_check(
+                manifest,
+                |_: &Manifest, name: String, _: RoleName, value: String| {
+                    check_variable(&name, &value)
+                },
+            ),
         StepDefinition::given("the variable {word} of every process is {string}")
             .with_synonyms("environment env all processes everywhere")
-            .doc("Sets an environment variable for all processes and operator commands in this scenario.")
+            .doc(
+                "Sets an environment variable for all processes and operator commands in this \
+                 scenario.",
+            )
             .example("Given the variable TZ of every process is \"Asia/Tokyo\"")
-            .run(async |world: &mut ScenarioWorld, name: String, value: String| {
-                let mut roles: Vec<RoleName> = world.manifest().processes.keys().cloned().collect();
-                roles.push(OPERATOR.into());
-                let overrides = world.plan("environment variables")?.overrides();
-                for role in roles {
-                    overrides.set_variable(role, None, &name, &value);
-                }
-                Ok(())
-            })
-            .with_check(manifest, |_: &Manifest, name: String, value: String| check_variable(&name, &value)),
+            .run(
+                async |world: &mut ScenarioWorld, name: String, value: String| {
+                    let mut roles: Vec<RoleName> =
+                        world.manifest().processes.keys().cloned().collect();
+                    roles.push(OPERATOR.into());
+                    let overrides = world.plan("environment variables")?.overrides();
+                    for role in roles {
+                        overrides.set_variable(role, None, &name, &value);
+                    }
+                    Ok(())
+                },
+            )
+            .with_check(manifest, |_: &Manifest, name: String, value: String| {
+                check_variable(&name, &value)
+            }),
         StepDefinition::given(instances::SET_INSTANCES)
             .with_synonyms("two three several workers parallel scale concurrent copies replicas")
             .doc("Sets the number of instances of a process.")
             .example("Given 2 instances of the worker run")
-            .run(async |world: &mut ScenarioWorld, count: i64, role: RoleName| {
-                let count = parse_instance_count(count)?;
-                world.plan("the number of instances")?.set_instances(role, count);
-                Ok(())
-            })
-            .with_check(manifest, |_: &Manifest, count: i64, _: RoleName| parse_instance_count(count)),
+            .run(
+                async |world: &mut ScenarioWorld, count: i64, role: RoleName| {
+                    let count = parse_instance_count(count)?;
+                    world
+                        .plan("the number of instances")?
+                        .set_instances(role, count);
+                    Ok(())
+                },
+            )
+            .with_check(manifest, |_: &Manifest, count: i64, _: RoleName| {
+                parse_instance_count(count)
+            }),
         StepDefinition::given("the system is running")
             .also(StepKind::When)
-            .doc("Starts all processes and waits until they are ready. Other steps do this \
-             automatically when needed.")
+            .doc(
+                "Starts all processes and waits until they are ready. Other steps do this \
+                 automatically when needed.",
+            )
             .example("Given the system is running")
             .run(async |world: &mut ScenarioWorld| world.running().await.map(drop)),
     ]

@@ -15,8 +15,8 @@ pub(super) fn counts() -> Vec<Step> {
     vec![
         StepDefinition::then("{messages} reached {stage} {count} time(s)")
             .doc(
-                "Counts how often each message reached the stage. Accepts a number or a range such \
-             as `1 to 3`, `at least 2` or `at most 4`.",
+                "Counts how often each message reached the stage. Accepts a number or a range \
+                 such as `1 to 3`, `at least 2` or `at most 4`.",
             )
             .example("Then M1 reached accepted at least 2 times")
             .run(check_hits),
@@ -42,9 +42,8 @@ pub(super) fn counts() -> Vec<Step> {
             ),
         StepDefinition::then("{messages} did not reach {stage} after {stage}")
             .doc(
-                "Checks that no message reached the first stage after reaching the second. If \
-                 any of the messages never reached the second stage, the scenario is \
-                 inconclusive.",
+                "Checks that no message reached the first stage after reaching the second. If any \
+                 of the messages never reached the second stage, the scenario is inconclusive.",
             )
             .example("Then M1 did not reach accepted after marked")
             .run(check_not_after),
@@ -54,7 +53,10 @@ pub(super) fn counts() -> Vec<Step> {
 pub(super) fn captures(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::then("{stage} of {message} captured the job ID as {word}")
-            .doc("Checks that the value that the stage captured under this name is the message's job ID.")
+            .doc(
+                "Checks that the value that the stage captured under this name is the message's \
+                 job ID.",
+            )
             .example("Then partner-sent of M1 captured the job ID as key")
             .run(
                 async |world: &mut ScenarioWorld,

@@ -19,26 +19,44 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::when("the system is idle")
             .with_synonyms("wait until done idle finished settled settles calm")
             .also(StepKind::Then)
-            .doc("Waits until the system has no work left. Steps that check counts do this automatically.")
+            .doc(
+                "Waits until the system has no work left. Steps that check counts do this \
+                 automatically.",
+            )
             .example("When the system is idle")
             .run(async |world: &mut ScenarioWorld| world.snapshot().await.map(drop)),
         StepDefinition::then(TOTALS)
             .with_synonyms("count counts number table")
-            .doc("Compares totals with a table. Put a label in parentheses (`quarantined (attempt \
-             limit)`), and add totals with `+` (`completed + quarantined`). Each value is a \
-             number or a range such as `10 to 20`, `at most 20` or `at least 10`.")
+            .doc(
+                "Compares totals with a table. Put a label in parentheses (`quarantined (attempt \
+                 limit)`), and add totals with `+` (`completed + quarantined`). Each value is a \
+                 number or a range such as `10 to 20`, `at most 20` or `at least 10`.",
+            )
             .example("Then the totals are")
-            .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| expected_totals(manifest, table.as_ref()), compare),
+            .read_and_run(
+                manifest,
+                |manifest: &Manifest, table: Option<Table>| {
+                    expected_totals(manifest, table.as_ref())
+                },
+                compare,
+            ),
         StepDefinition::then("{messages} has/have {count} {total}")
             .with_synonyms("counter count number after for")
             .doc("Compares a total for each message with a number or a range.")
             .example("Then M3 has 3 attempts started")
             .run(check_per_message)
-            .with_check(manifest, |manifest: &Manifest, _: Messages, _: Count, total: String| check_observed(manifest, &total)),
+            .with_check(
+                manifest,
+                |manifest: &Manifest, _: Messages, _: Count, total: String| {
+                    check_observed(manifest, &total)
+                },
+            ),
         StepDefinition::then("{messages} was/were received/delivered {count} time(s)")
             .with_synonyms("redelivered delivery retried again redelivery")
-            .doc("Counts how often a queue delivered each message. Accepts a number or a range such \
-             as `2 to 4`, `at least 2` or `at most 4`.")
+            .doc(
+                "Counts how often a queue delivered each message. Accepts a number or a range \
+                 such as `2 to 4`, `at least 2` or `at most 4`.",
+            )
             .example("Then M3 was received 2 to 4 times")
             .run(check_deliveries),
     ]
@@ -261,9 +279,13 @@ fn expected_totals(
 fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expected, StepError> {
     let count = value.parse().map_err(|_| {
         StepError::invalid(format!(
-            "invalid value `{value}` for total `{name}`: expected a non-negative integer or a range"
+            "invalid value `{value}` for total `{name}`: expected a non-negative integer or a \
+             range"
         ))
-        .with_help("use a value such as `4`, `10 to 20`, `at most 20` or `at least 10`; `at least 0` cannot fail")
+        .with_help(
+            "use a value such as `4`, `10 to 20`, `at most 20` or `at least 10`; `at least 0` \
+             cannot fail",
+        )
     })?;
     let mut terms = Vec::new();
     for term in name.split(" + ") {

@@ -24,48 +24,82 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::when("{messages} has/have reached {stage}")
             .doc("Waits until each message has reached the stage.")
             .example("When M1 has reached processing")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| wait_for_stage(world, messages, stage, 1).await),
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
+                    wait_for_stage(world, messages, stage, 1).await
+                },
+            ),
         StepDefinition::when("{messages} has/have reached {stage} {int} times")
             .doc("Waits until each message has reached the stage N times.")
             .example("When M1 has reached received 2 times")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, Occurrences(times): Occurrences| {
-                wait_for_stage(world, messages, stage, times).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       messages: Messages,
+                       stage: StageName,
+                       Occurrences(times): Occurrences| {
+                    wait_for_stage(world, messages, stage, times).await
+                },
+            ),
         StepDefinition::then("{messages} reach/reaches {stage} within {duration}")
             .also(StepKind::When)
             .with_synonyms("soon quickly promptly deadline limit by itself at most")
-            .doc("Waits until each message has reached the stage. Fails if that takes longer than \
-             the duration.")
+            .doc(
+                "Waits until each message has reached the stage. Fails if that takes longer than \
+                 the duration.",
+            )
             .example("Then M1 reaches committed within 10s")
             .untimed()
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, timeout: Duration| {
-                expect_within(world, messages, stage, 1, timeout).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       messages: Messages,
+                       stage: StageName,
+                       timeout: Duration| {
+                    expect_within(world, messages, stage, 1, timeout).await
+                },
+            ),
         StepDefinition::then("{messages} reach/reaches {stage} {int} times within {duration}")
             .also(StepKind::When)
-            .doc("Waits until each message has reached the stage N times. Fails if that takes longer \
-             than the duration.")
+            .doc(
+                "Waits until each message has reached the stage N times. Fails if that takes \
+                 longer than the duration.",
+            )
             .example("Then M1 reaches received 2 times within 10s")
             .untimed()
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, Occurrences(times): Occurrences, timeout: Duration| {
-                expect_within(world, messages, stage, times, timeout).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       messages: Messages,
+                       stage: StageName,
+                       Occurrences(times): Occurrences,
+                       timeout: Duration| {
+                    expect_within(world, messages, stage, times, timeout).await
+                },
+            ),
         StepDefinition::then("{messages} is/are {state} within {duration}")
             .also(StepKind::When)
             .with_synonyms("finishes recovers eventually deadline at most")
-            .doc("Waits until each message has reached the stage of this terminal state. Fails if \
-             that takes longer than the duration.")
+            .doc(
+                "Waits until each message has reached the stage of this terminal state. Fails if \
+                 that takes longer than the duration.",
+            )
             .example("Then M1 is completed within 15 minutes")
             .untimed()
-            .run(async |world: &mut ScenarioWorld, messages: Messages, state: String, timeout: Duration| {
-                let stage = world.manifest().terminal[&state].stage.clone();
-                expect_within(world, messages, stage, 1, timeout).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       messages: Messages,
+                       state: String,
+                       timeout: Duration| {
+                    let stage = world.manifest().terminal[&state].stage.clone();
+                    expect_within(world, messages, stage, 1, timeout).await
+                },
+            ),
         StepDefinition::when(PASSES)
             .alias("I wait {duration}")
             .with_synonyms("sleep later skip clock advance")
-            .doc("Lets the system run for this long. A duration of `limits.step` or more is skipped, \
-             so an hour takes seconds. If you can wait for an event instead, the scenario is more reliable.")
+            .doc(
+                "Lets the system run for this long. A duration of `limits.step` or more is \
+                 skipped, so an hour takes seconds. If you can wait for an event instead, the \
+                 scenario is more reliable.",
+            )
             .example("When 2 hours pass")
             .untimed()
             .run(async |world: &mut ScenarioWorld, duration: Duration| {
@@ -80,8 +114,8 @@ pub(super) fn live_steps() -> Vec<Step> {
         StepDefinition::then("{messages} has/have not reached {stage} yet")
             .also(StepKind::When)
             .doc(
-                "Checks immediately that none of the messages has reached the stage. If any of the \
-             messages has not been submitted, the scenario is inconclusive.",
+                "Checks immediately that none of the messages has reached the stage. If any of \
+                 the messages has not been submitted, the scenario is inconclusive.",
             )
             .example("Then M1 has not reached deleted yet")
             .run(
@@ -151,11 +185,9 @@ async fn within(
         let reason = match (passed.await, keeper.time().obstacle()) {
             (Some(Passed::End), _) => return Ok(()),
             (_, Some(obstacle)) => obstacle.to_string(),
-            (Some(_), None) => {
-                "the system is never idle, the harness holds one of its calls, or skipping has \
-                 taken ten minutes"
-                    .to_owned()
-            }
+            (Some(_), None) => "the system is never idle, the harness holds one of its calls, or \
+                                skipping has taken ten minutes"
+                .to_owned(),
             (None, None) => "the system was started without a clock".to_owned(),
         };
         let error = StepError::inconclusive(format!("cannot skip time: {reason}"));

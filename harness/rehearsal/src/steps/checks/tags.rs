@@ -20,7 +20,8 @@ pub(in crate::steps) fn check(scenario: &Scenario) -> Vec<ScenarioIssue> {
                 line: line_of(scenario, tag),
                 message: format!("unknown tag `@{tag}`"),
                 help: Some(format!(
-                    "did you mean `@{suggestion}`, which selects a driver? If not, use a less similar tag"
+                    "did you mean `@{suggestion}`, which selects a driver? If not, use a less \
+                     similar tag"
                 )),
             })
         })
