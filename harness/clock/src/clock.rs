@@ -314,12 +314,7 @@ impl Skipping<'_> {
             if self.ring_alarm() {
                 continue;
             }
-            if let Some(wait) = self.overdue() {
-                clock.table.offer_alarm();
-                for wait in self.with_companions(wait) {
-                    *self.wakes.entry(wait).or_default() += 1;
-                    self.wake(&wait);
-                }
+            if self.wake_overdue() {
                 continue;
             }
             let remaining = end.saturating_duration_since(clock.now());
@@ -328,6 +323,19 @@ impl Skipping<'_> {
                 None => return Ok(()),
             }
         }
+    }
+
+    /// Gives the earliest overdue wait its turn. Returns `false` if there is none.
+    fn wake_overdue(&mut self) -> bool {
+        let Some(first) = self.overdue() else {
+            return false;
+        };
+        self.clock.table.offer_alarm();
+        for wait in self.with_companions(first) {
+            *self.wakes.entry(wait).or_default() += 1;
+            self.wake(&wait);
+        }
+        true
     }
 
     /// Waits a little for a system that has been `busy` for some time.
@@ -413,6 +421,11 @@ impl Skipping<'_> {
         self.refreshed_until = Some(self.reached + Duration::from_nanos(1));
         // Leftover entries keep their count. Otherwise each step would try to wake them again.
         self.wakes.retain(|_, count| *count >= MAX_WAKES);
+        // A step wakes no thread, so the look before it still holds, which saves a third of all looks.
+        // But a timer of the harness goes first, and can give a process work.
+        if !self.clock.timers.is_any_due(self.clock.now()) {
+            self.wake_overdue();
+        }
     }
 
     /// Returns whether a process has asked for its alarm.

@@ -6,6 +6,9 @@ use std::os::unix::fs::FileExt as _;
 
 use crate::table::WAKE;
 
+/// A `stat` file has 52 numbers of at most 20 digits, and most are far shorter.
+const MAX_STAT_LEN: usize = 1024;
+
 /// The files stay open, because they are read thousands of times, and because an open file cannot
 /// refer to a later thread with the same ID.
 pub(crate) struct Thread {
@@ -58,7 +61,10 @@ impl Thread {
     }
 
     pub(crate) fn stat(&self) -> Option<Stat> {
-        Stat::parse(&read(&self.stat)?)
+        // Every look reads this file of every thread, so it is parsed in place.
+        let mut buffer = [0; MAX_STAT_LEN];
+        let count = self.stat.read_at(&mut buffer, 0).ok()?;
+        Stat::parse(&buffer[..count])
     }
 
     pub(crate) fn children(&self) -> Vec<i32> {
@@ -88,16 +94,19 @@ impl Thread {
 }
 
 impl Stat {
-    fn parse(line: &str) -> Option<Self> {
-        // The name is in parentheses, and can itself contain spaces and parentheses.
-        let (name, rest) = line.split_once('(')?.1.rsplit_once(") ")?;
+    fn parse(line: &[u8]) -> Option<Self> {
+        // The name is in parentheses, and can itself contain any byte.
+        let name_start = line.iter().position(|byte| *byte == b'(')? + 1;
+        let name_end = line.iter().rposition(|byte| *byte == b')')?;
+        let name = String::from_utf8_lossy(line.get(name_start..name_end)?);
+        let rest = str::from_utf8(&line[name_end + 1..]).ok()?;
         // proc_pid_stat(5) numbers these fields 3, 20 and 28.
         let mut fields = rest.split_ascii_whitespace();
         Some(Self {
             state: fields.next()?.chars().next()?,
             threads: fields.nth(16)?.parse().ok()?,
             program: Program {
-                name: name.to_owned(),
+                name: name.into_owned(),
                 stack: fields.nth(7)?.parse().ok()?,
             },
         })
@@ -155,7 +164,7 @@ mod tests {
             state: 'S',
             threads: 3,
         };
-        assert_eq!(Stat::parse(line), Some(expected));
+        assert_eq!(Stat::parse(line.as_bytes()), Some(expected));
     }
 
     #[test]

@@ -47,6 +47,11 @@ impl Timers {
             .collect()
     }
 
+    pub(crate) fn is_any_due(&self, now: Instant) -> bool {
+        let waits = self.waits(now);
+        waits.iter().any(|(remaining, _)| remaining.is_zero())
+    }
+
     /// Makes each wait read the clock again.
     pub(crate) fn on_step(&self) {
         self.stepped.notify_waiters();
@@ -72,7 +77,9 @@ mod tests {
         let now = Cell::new(Instant::now());
         let step = async {
             assert_eq!(timers.waits(now.get()), [(hour, hour)]);
+            assert!(!timers.is_any_due(now.get()));
             now.update(|now| now + hour);
+            assert!(timers.is_any_due(now.get()));
             timers.on_step();
         };
         tokio::join!(biased; timers.wait(now.get() + hour, hour, || now.get()), step);
