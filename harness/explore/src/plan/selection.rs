@@ -91,10 +91,18 @@ impl Selection {
             }
             // Two equal actors that have only read so far have not got in each other's way yet.
             FaultKind::Race => {
-                let has_written = earlier
-                    .iter()
-                    .any(|call| has_effect(call) && !is_library(flow, call));
+                let has_written = earlier.iter().any(|call| {
+                    // The order of such requests is not compared, and no other read sees them.
+                    let is_unseen = call.kind == CallKind::Request
+                        && call.call.dependency != target.call.dependency;
+                    has_effect(call) && !is_library(flow, call) && !is_unseen
+                });
                 return !only_reads || has_written || test.against.is_some();
+            }
+            // The client repeats a request that has done nothing yet. With files, a kill covers only
+            // one call, and the request may have written one before it.
+            FaultKind::Kill if earlier.is_empty() && flow.servers.contains(&point.process) => {
+                point.reply.is_some() || covered.iter().all(|call| std::ptr::eq(*call, *target))
             }
             // The library handles this like the error before the call, and its record is complete.
             FaultKind::LostReply if is_library(flow, target) && !target.kind.is_delivery() => false,
@@ -233,6 +241,36 @@ mod tests {
             ),
             "receive, update a, send, ack, update a, send"
         );
+    }
+
+    #[test]
+    fn a_read_is_held_only_after_a_write_that_another_read_could_see() {
+        let held = |calls| kept(FaultKind::Race, calls, &["pay"]);
+        assert_eq!(held("update a, select from b"), "update a, select from b");
+
+        let mut plan = plan(FaultKind::Race, "POST /a, select from b", &["pay"]);
+        plan.flows[0].calls[0].call.dependency = "payments".into();
+        plan.tests.remove(0);
+        let [read] = &plan.tests[..] else {
+            panic!("one test is left");
+        };
+        assert!(!Selection::default().admit(read, &plan.flows[0]));
+    }
+
+    #[test]
+    fn a_server_is_not_killed_before_its_request_has_done_anything() {
+        let plan = plan(FaultKind::Kill, "select from a, update a", &["pay"]);
+        let mut server = plan.flows[0].clone();
+        server.servers.insert("worker".into());
+        let single = &plan.tests[0];
+        let merged = TestCase {
+            equivalents: plan.tests[1].points().cloned().collect(),
+            ..single.clone()
+        };
+        assert!(!Selection::default().admit(&merged, &server));
+        assert!(Selection::default().admit(&merged, &plan.flows[0]));
+        // Kills are not merged across calls if the system writes files.
+        assert!(Selection::default().admit(single, &server));
     }
 
     #[test]
