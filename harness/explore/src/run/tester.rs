@@ -302,8 +302,12 @@ impl Tester {
                     differences: outcome.differences.clone(),
                 });
             }
-            self.rerun(test, could_leap && self.has_no_sweeper(slot), slot)
-                .unwrap_or_else(|error| Outcome::error(test, &error))
+            let may_leap = could_leap && self.has_no_sweeper(slot);
+            let began = now();
+            let careful = self.rerun(test, may_leap, slot);
+            let timings = &self.behavior.context.timings;
+            timings.add_confirmation(test.to_string(), now() - began);
+            careful.unwrap_or_else(|error| Outcome::error(test, &error))
         };
         let mut outcome = match self.behavior.context.stride {
             Stride::Careful => outcome,

@@ -49,6 +49,8 @@ struct Records {
     parts: BTreeMap<Part, Vec<Duration>>,
     /// Why each test began to skip to the horizon.
     horizons: BTreeMap<String, String>,
+    /// How long each confirmation took, by test.
+    confirmations: BTreeMap<String, Duration>,
 }
 
 /// Measures one part until it is dropped.
@@ -81,6 +83,10 @@ impl Timings {
         self.records().horizons.entry(test).or_insert(reason);
     }
 
+    pub(crate) fn add_confirmation(&self, test: String, duration: Duration) {
+        self.records().confirmations.insert(test, duration);
+    }
+
     fn records(&self) -> MutexGuard<'_, Records> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -105,6 +111,10 @@ impl fmt::Display for Timings {
         for (test, reason) in &records.horizons {
             writeln!(f, "to the horizon: {test}, because {reason}")?;
         }
+        for (test, duration) in &records.confirmations {
+            let seconds = duration.as_secs_f64();
+            writeln!(f, "run again to confirm: {test} ({seconds:.1} s)")?;
+        }
         Ok(())
     }
 }
@@ -120,11 +130,13 @@ mod tests {
             timings.clone().add(part, Duration::from_secs(2));
             timings.explain_horizon("kill".to_owned(), "orders differs".to_owned());
         }
+        timings.add_confirmation("kill".to_owned(), Duration::from_secs(3));
         insta::assert_snapshot!(timings, @r"
         timings (tests that run in parallel add up):
           start                         2.0 s  25 %    1x
           horizon                       6.0 s  75 %    3x
         to the horizon: kill, because orders differs
+        run again to confirm: kill (3.0 s)
         ");
     }
 }
