@@ -44,6 +44,8 @@ const LATER_STRETCH: Stretch = Stretch {
     length: Duration::from_secs(200),
     steps: 50,
 };
+/// Without a sweeper, only timers that read the clock are left after a leap, and they fire at once.
+const LAST_STRETCH_WITHOUT_SWEEPER: Duration = Duration::from_secs(30);
 /// The longest default lease of a common library.
 const LEAP: Duration = Duration::from_hours(1);
 
@@ -228,12 +230,15 @@ impl<K: Eq + Hash> Pace<K> {
 }
 
 /// The progress of one long wait.
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Course {
     stride: Stride,
     started: Instant,
     end: Instant,
     exact: Duration,
     is_idle: bool,
+    /// See [`Self::rule_out_sweepers`].
+    has_no_sweeper: bool,
     awaits_ticks: bool,
     /// The cost of the steps so far, or `None` if the wait may take any number of them.
     cost: Option<u32>,
@@ -264,6 +269,7 @@ impl Course {
             end: now + length,
             exact,
             is_idle,
+            has_no_sweeper: false,
             awaits_ticks: false,
             cost: None,
             earlier_calls: None,
@@ -289,8 +295,10 @@ impl Course {
         self.is_idle = is_idle;
     }
 
-    /// Continues as a fast wait that begins `now`.
-    pub fn hurry(&mut self, now: Instant) {
+    /// Declares that no periodic task can act. The wait continues as a fast one from `now` on, and
+    /// leaps straight to its end if no work is pending.
+    pub fn rule_out_sweepers(&mut self, now: Instant) {
+        self.has_no_sweeper = true;
         if self.stride == Stride::Careful {
             self.stride = Stride::Fast;
             self.stretch_start = now;
@@ -375,8 +383,12 @@ impl Course {
         }
         // The wait ends with steps, so that the timers that the leap has made due can do their work.
         let step = (now - self.stretch_start) / self.stretch_steps;
-        let tail = LATER_STRETCH.length.min(step * LATER_STRETCH.steps);
-        let longest = LEAP.max((self.end - self.started) / 3);
+        let mut tail = LATER_STRETCH.length.min(step * LATER_STRETCH.steps);
+        let mut longest = LEAP.max((self.end - self.started) / 3);
+        if self.has_no_sweeper && self.is_idle {
+            tail = tail.min(LAST_STRETCH_WITHOUT_SWEEPER);
+            longest = Duration::MAX;
+        }
         let length = (self.end - now).saturating_sub(tail).min(longest);
         (length > tail).then_some(length)
     }
@@ -518,6 +530,19 @@ mod tests {
             course.next_step(&pace, start + SHORT_TIMERS),
             Some(Step::Leap(LEAP))
         );
+    }
+
+    #[test]
+    fn without_a_sweeper_an_idle_system_leaps_to_the_end() {
+        let first_leap = |is_idle| {
+            let start = Instant::now();
+            let mut course = Course::new(Stride::Careful, start, HORIZON, EXACT, is_idle);
+            course.rule_out_sweepers(start);
+            course.next_step(&Pace::<()>::new(start), start + FIRST_STRETCH.length)
+        };
+        let rest = HORIZON.saturating_sub(FIRST_STRETCH.length + LAST_STRETCH_WITHOUT_SWEEPER);
+        assert_eq!(first_leap(true), Some(Step::Leap(rest)));
+        assert_eq!(first_leap(false), Some(Step::Leap(LEAP)));
     }
 
     #[test]

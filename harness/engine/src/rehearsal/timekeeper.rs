@@ -373,9 +373,9 @@ impl LongWait<'_> {
         self.housekeeping = housekeeping;
     }
 
-    /// Continues with [`Stride::Fast`].
-    pub fn hurry(&mut self) {
-        self.course.hurry(self.clock.now());
+    /// See [`Course::rule_out_sweepers`].
+    pub fn rule_out_sweepers(&mut self) {
+        self.course.rule_out_sweepers(self.clock.now());
     }
 
     pub fn has_leaped(&self) -> bool {

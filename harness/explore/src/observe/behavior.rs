@@ -20,7 +20,7 @@ use crate::model::trace::Trace;
 use crate::observe::baseline::{Baseline, Workload};
 use crate::observe::control::{loads, run_controls};
 use crate::observe::serial::run_with_stacks;
-use crate::observe::sweepers::housekeeping;
+use crate::observe::sweepers;
 use crate::plan::{TestPlan, job_of, kinds, merge_kinds};
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
@@ -79,12 +79,14 @@ impl Behavior {
         }
         behavior.flows = flows;
         behavior.equivalent_kinds = merge_kinds(environment.manifest(), &mut behavior.flows);
-        behavior.context.housekeeping = Arc::new(housekeeping(
+        behavior.context.housekeeping = Arc::new(sweepers::housekeeping(
             &behavior.baseline.afterward,
             &behavior.flows[0],
         ));
-        let mut routine = (*behavior.context.routine()).clone();
         let manifest = environment.manifest();
+        behavior.context.has_no_sweeper = behavior.context.stride == Stride::Fast
+            && !sweepers::is_suspected(manifest, &behavior.baseline.afterward, &behavior.flows[0]);
+        let mut routine = (*behavior.context.routine()).clone();
         routine.forget_slow_polls(MAX_AWAITED_UPKEEP, |call| {
             // Only with a preset do the queues show whether a job is waiting for such a poll.
             behavior.flows[0].is_upkeep(call)

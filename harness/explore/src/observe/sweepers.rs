@@ -1,14 +1,20 @@
 //! Finds out whether a system has a *sweeper*, which is a periodic task that can repair lost work.
 //!
 //! A leap fires every timer that reads the clock, but not one that counts its own ticks. Such a
-//! sweeper runs whatever the fault was. So one control run with careful steps can show that there is
-//! none, and confirmations may then leap once no work is pending.
+//! sweeper runs whatever the fault was, so a control run can show that there is none. A wait may then
+//! leap to its end once no work is pending.
+//!
+//! | Wait | Evidence |
+//! |---|---|
+//! | That of a test, which is confirmed anyway | The minutes after the work of the first controls |
+//! | That of a confirmation | One more control run, which gets to the horizon in careful steps |
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use rehearsal_checker::history::Conclusion;
 use rehearsal_engine::rehearsal::{AnsweredCall, Housekeeping, Stride};
+use rehearsal_manifest::Manifest;
 
 use crate::judge::horizon::{LATE, horizon};
 use crate::model::flow::Flow;
@@ -53,6 +59,14 @@ fn may_sweep(calls: &[AnsweredCall], began: Instant, flow: &Flow) -> bool {
         .any(|answered| answered.answered > began + LATE && !is_housekeeping(answered, flow))
 }
 
+/// Returns whether the manifest declares a periodic task, or the `idle` calls show one that is not a
+/// library's own.
+pub(crate) fn is_suspected(manifest: &Manifest, idle: &[AnsweredCall], flow: &Flow) -> bool {
+    let mut processes = manifest.processes.values();
+    processes.any(|process| process.every.is_some())
+        || idle.iter().any(|answered| !is_housekeeping(answered, flow))
+}
+
 fn is_housekeeping(answered: &AnsweredCall, flow: &Flow) -> bool {
     answered.sent + answered.received == 0 && flow.is_upkeep(&answered.call.normalized)
 }
@@ -68,7 +82,7 @@ pub(crate) fn housekeeping(idle: &[AnsweredCall], flow: &Flow) -> Housekeeping {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::for_tests::{call, flow};
+    use crate::for_tests::{call, flow, manifest};
 
     #[test]
     fn only_a_late_call_can_be_a_sweeper_that_a_leap_misses() {
@@ -80,5 +94,15 @@ mod tests {
         };
         assert!(are_ruled_out(LATE / 2));
         assert!(!are_ruled_out(LATE * 2));
+    }
+
+    #[test]
+    fn an_idle_call_or_a_schedule_suggests_a_sweeper() {
+        let flow = flow("update orders");
+        let plain = manifest("");
+        let scheduled = manifest("cron: { command: [sweep], every: 1h }");
+        assert!(!is_suspected(&plain, &[], &flow));
+        assert!(is_suspected(&plain, &[call("select from a", 0)], &flow));
+        assert!(is_suspected(&scheduled, &[], &flow));
     }
 }

@@ -804,12 +804,12 @@ impl<'a> Trial<'a> {
             passed: Passed::Activity,
             before_leap: None,
         });
-        // A job that a worker keeps in its memory can have timers of its own.
-        let may_hurry =
-            self.context.has_no_sweeper && age == Age::Horizon && !self.workload.has_late_work();
+        let has_no_sweeper =
+            self.context.has_no_sweeper && awaits_recovery && !self.workload.has_late_work();
         loop {
-            if may_hurry && settled.is_idle() {
-                wait.hurry();
+            // A job that a worker keeps in its memory can have timers of its own.
+            if has_no_sweeper && settled.is_idle() {
+                wait.rule_out_sweepers();
             }
             let passed = wait.next().await;
             let was_idle = settled.is_idle();

@@ -65,7 +65,7 @@ pub(crate) struct Context {
     pub(crate) timings: Timings,
     /// Empty until the first control runs are over.
     pub(crate) housekeeping: Arc<Housekeeping>,
-    /// Whether a careful wait may leap once no work is pending. See [`crate::observe::sweepers`].
+    /// Whether a wait may leap to its end once no work is pending. See [`crate::observe::sweepers`].
     pub(crate) has_no_sweeper: bool,
     pub(crate) starts: StartLimit,
 }
