@@ -24,7 +24,9 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let rest = &tokens[at + 1..];
-        if token.is("insert") {
+        // MySQL's `replace into` is an insert, but `replace(` is a function.
+        let is_replace = token.is("replace") && rest.first().is_some_and(|next| next.is("into"));
+        if token.is("insert") || is_replace {
             found.extend(inserted(rest, column));
         } else if let Some(source) = operand(&tokens[at..], column) {
             let is_bound = source
@@ -42,11 +44,10 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
             match statement.binds.get(index)? {
                 Bind::Null => None,
                 Bind::Text(text) => Some(text.clone()),
-                // Escape the bytes as the history file does, so that the value is found and masked
-                // there.
+                // The history has the bytes as `b"…"`, and the value must be found and masked there.
                 Bind::Opaque { bytes, .. } => {
-                    let quoted = format!("{bytes:?}");
-                    Some(quoted[2..quoted.len() - 1].to_owned())
+                    let literal = format!("{bytes:?}");
+                    Some(literal.strip_prefix("b\"")?.strip_suffix('"')?.to_owned())
                 }
             }
         }
@@ -55,22 +56,17 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     found.into_iter().filter_map(value).collect()
 }
 
-/// Returns the expression that is assigned to `column` or compared with it. Returns `None` unless
-/// `tokens` starts with a form such as `column = ...`, `$1 = column` or `(a, column) = ...`.
+/// Returns the tokens that can hold a value of `column`, if `tokens` starts with a use of that column.
+///
+/// | `tokens` | Result |
+/// |---|---|
+/// | `pin = $1`, or any other operator | `= $1` |
+/// | `$1 = pin` | `$1` |
+/// | `(id, pin) = ($1, $2)` | `$2` |
 fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
     match tokens {
         [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),
-        [open, ..] if open.is_symbol("(") => {
-            let mut rest = tokens;
-            let is_column = |item: &&[Token<'_>]| item.iter().any(|token| is_name(*token, column));
-            let position = list(&mut rest)?.iter().position(is_column)?;
-            let (operator, mut rest) = rest.split_first()?;
-            let whole = expression(rest);
-            let is_row = operator.is_symbol("=") && !whole.iter().any(|token| token.is("select"));
-            let items = list(&mut rest).filter(|_| is_row);
-            let item = items.and_then(|items| items.get(position).copied());
-            (operator.is_symbol("=") || operator.is("in")).then(|| item.unwrap_or(whole))
-        }
+        [open, ..] if open.is_symbol("(") => row_operand(tokens, column),
         [Token::Parameter(_), equals, rest @ ..] if equals.is_symbol("=") => {
             let is_column = is_name(*expression(rest).last()?, column);
             is_column.then_some(&tokens[..1])
@@ -79,69 +75,115 @@ fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'
     }
 }
 
+/// Like [`operand`], for `(id, pin) = …` and `(id, pin) in …`. The result is the whole right side,
+/// unless that is a plain row.
+fn row_operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
+    let (names, after_names) = split_list(tokens)?;
+    let position = position_of(&names, column)?;
+    let (operator, right) = after_names.split_first()?;
+    let whole = expression(right);
+    if operator.is("in") {
+        return Some(whole);
+    }
+    if !operator.is_symbol("=") {
+        return None;
+    }
+    let has_subquery = whole.iter().any(|token| token.is("select"));
+    match split_list(right) {
+        Some((row, _)) if !has_subquery && position < row.len() => Some(row[position]),
+        _ => Some(whole),
+    }
+}
+
+/// Returns the position of the first of `items` that names `column`.
+fn position_of(items: &[&[Token<'_>]], column: &str) -> Option<usize> {
+    items
+        .iter()
+        .position(|item| item.iter().any(|token| is_name(*token, column)))
+}
+
 fn is_name(token: Token<'_>, name: &str) -> bool {
     token
         .name()
         .is_some_and(|identifier| identifier.eq_ignore_ascii_case(name))
 }
 
-/// Returns the tokens up to the next comma, closing parenthesis or keyword from `CLAUSES`. Tokens
-/// inside nested parentheses do not end the expression.
+/// Returns the tokens up to the next comma, closing parenthesis or keyword from [`CLAUSES`]. Nothing
+/// inside parentheses or inside `case … end` ends the expression.
 fn expression<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     let mut depth = 0_usize;
-    let end = tokens.iter().position(|token| {
-        match token {
-            Token::Symbol("(" | "[") => depth += 1,
-            Token::Symbol(")" | "]") if depth > 0 => depth -= 1,
-            Token::Symbol(")" | "," | ";") => return depth == 0,
-            _ => return depth == 0 && CLAUSES.iter().any(|clause| token.is(clause)),
+    // The keyword that belongs to an operator: `between … and`, or `is distinct from`.
+    let mut awaited = None;
+    for (at, token) in tokens.iter().enumerate() {
+        if matches!(token, Token::Symbol("(" | "[")) || token.is("case") {
+            depth += 1;
+        } else if depth > 0 {
+            if matches!(token, Token::Symbol(")" | "]")) || token.is("end") {
+                depth -= 1;
+            }
+        } else if token.is("between") {
+            awaited = Some("and");
+        } else if token.is("distinct") {
+            awaited = Some("from");
+        } else if awaited.is_some_and(|keyword| token.is(keyword)) {
+            awaited = None;
+        } else if matches!(token, Token::Symbol(")" | "," | ";"))
+            || CLAUSES.iter().any(|clause| token.is(clause))
+        {
+            return &tokens[..at];
         }
-        false
-    });
-    &tokens[..end.unwrap_or(tokens.len())]
+    }
+    tokens
 }
 
-/// Removes a parenthesized list from the start of `tokens`, and returns its comma-separated items.
-fn list<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> Option<Vec<&'t [Token<'a>]>> {
+/// The comma-separated items of a list.
+type Items<'t, 'a> = Vec<&'t [Token<'a>]>;
+
+/// Returns the items of the parenthesized list at the start of `tokens`, and the tokens after it.
+fn split_list<'t, 'a>(tokens: &'t [Token<'a>]) -> Option<(Items<'t, 'a>, &'t [Token<'a>])> {
     let mut items = Vec::new();
+    let mut rest = tokens;
     let mut separator = "(";
-    while tokens.first()?.is_symbol(separator) {
-        let item = expression(&tokens[1..]);
+    while rest.first()?.is_symbol(separator) {
+        let item = expression(&rest[1..]);
         items.push(item);
-        *tokens = &tokens[1 + item.len()..];
+        rest = &rest[1 + item.len()..];
         separator = ",";
     }
-    let (close, rest) = tokens.split_first()?;
-    *tokens = rest;
-    close.is_symbol(")").then_some(items)
+    let (close, after) = rest.split_first()?;
+    close.is_symbol(")").then_some((items, after))
 }
 
 /// Returns the tokens that an insert puts into `column`. If the column's position is unknown,
 /// returns all tokens.
 fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>> {
-    let by_position = || {
-        let is_source = |token: &Token<'_>| token.is("values") || token.is("select");
-        let open = tokens
-            .iter()
-            .position(|token| token.is_symbol("(") || is_source(token));
-        let mut rest = &tokens[open?..];
-        let names = list(&mut rest)?;
-        let is_column = |item: &&[Token<'_>]| item.iter().any(|token| is_name(*token, column));
-        let mut found = Vec::new();
-        let Some(position) = names.iter().position(is_column) else {
-            return Some(found);
-        };
-        rest.first()?.is("values").then_some(())?;
-        while rest
-            .first()
-            .is_some_and(|token| token.is("values") || token.is_symbol(","))
-        {
-            rest = &rest[1..];
-            found.extend(*list(&mut rest)?.get(position)?);
-        }
-        Some(found)
+    inserted_by_position(tokens, column).unwrap_or_else(|| tokens.iter().collect())
+}
+
+/// Returns `None` unless the insert has the form `(COLUMNS) values (ROW), …`.
+fn inserted_by_position<'t, 'a>(
+    tokens: &'t [Token<'a>],
+    column: &str,
+) -> Option<Vec<&'t Token<'a>>> {
+    let after_table = tokens
+        .iter()
+        .position(|token| token.is_symbol("(") || token.is("values") || token.is("select"))?;
+    let (names, mut rest) = split_list(&tokens[after_table..])?;
+    let mut found = Vec::new();
+    let Some(position) = position_of(&names, column) else {
+        return Some(found);
     };
-    by_position().unwrap_or_else(|| tokens.iter().collect())
+    if !rest.first()?.is("values") {
+        return None;
+    }
+    while let [separator, rows @ ..] = rest
+        && (separator.is("values") || separator.is_symbol(","))
+    {
+        let (row, after_row) = split_list(rows)?;
+        found.extend(*row.get(position)?);
+        rest = after_row;
+    }
+    Some(found)
 }
 
 #[cfg(test)]
@@ -150,7 +192,21 @@ mod tests {
 
     #[test]
     fn values_are_matched_to_their_column() {
-        let cases: [(&str, &[&str]); 11] = [
+        let cases: [(&str, &[&str]); 16] = [
+            (
+                "update t set pin = case when a and b then $2 end where id = $1",
+                &["b"],
+            ),
+            (
+                "select 1 from t where pin is distinct from $2 and id = $1",
+                &["b"],
+            ),
+            (
+                "select 1 from t where pin between $1 and $2 and id = 'x'",
+                &["a", "b"],
+            ),
+            ("replace into t (id, pin) values ($1, $2)", &["b"]),
+            ("select replace(id, $1, $2) from t", &[]),
             ("update t set (id, pin) = ($1, $2)", &["b"]),
             ("update t set (id, pin) = (select $1, $2)", &["a", "b"]),
             (
