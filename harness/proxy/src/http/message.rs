@@ -132,6 +132,8 @@ fn split_target(target: &str) -> (String, Option<String>) {
         _ => target,
     };
     match local.split_once('?') {
+        // An absolute URL may have no path (RFC 9110, section 4.2.3).
+        Some(("", query)) => ("/".to_owned(), Some(query.to_owned())),
         Some((path, query)) => (path.to_owned(), Some(query.to_owned())),
         None => (local.to_owned(), None),
     }
@@ -360,6 +362,7 @@ mod tests {
             ("/a/b".to_owned(), Some("c".to_owned()))
         );
         assert_eq!(split("http://host"), ("/".to_owned(), None));
+        assert_eq!(split("http://host?c").0, "/");
         assert_eq!(
             split("/a?u=http://b/c"),
             ("/a".to_owned(), Some("u=http://b/c".to_owned()))
