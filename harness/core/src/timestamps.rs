@@ -17,6 +17,7 @@ static ISO_TIMESTAMP: LazyLock<Regex> = LazyLock::new(|| {
 static UNIX_TIMESTAMP: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(?-u)\b\d{10,19}(\.\d+)?\b").expect("the regex is valid"));
 
+const UNITS_PER_SECOND: [f64; 4] = [1.0, 1e3, 1e6, 1e9];
 const DAY: Duration = Duration::from_hours(24);
 
 /// Replaces every timestamp with `(time)`. A number is treated as a Unix timestamp if it is within
@@ -26,18 +27,24 @@ pub fn mask_timestamps(text: &str) -> Cow<'_, str> {
     if !UNIX_TIMESTAMP.is_match(&masked) {
         return masked;
     }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.unwrap_or_default().as_secs_f64();
-    let fully_masked = UNIX_TIMESTAMP.replace_all(&masked, |number: &Captures<'_>| {
-        let is_time = number[0].parse().is_ok_and(|number: f64| {
-            let units = [1.0, 1e3, 1e6, 1e9].into_iter();
-            units
-                .map(|unit| number / unit)
-                .any(|seconds| (seconds - now).abs() < DAY.as_secs_f64())
-        });
-        if is_time { "(time)" } else { &number[0] }.to_owned()
+    let fully_masked = UNIX_TIMESTAMP.replace_all(&masked, |found: &Captures<'_>| {
+        let number = &found[0];
+        let shown = if is_recent(number) { "(time)" } else { number };
+        shown.to_owned()
     });
     Cow::Owned(fully_masked.into_owned())
+}
+
+/// Returns whether `number` is within a day of the current Unix time, in any unit.
+fn is_recent(number: &str) -> bool {
+    let Ok(number) = number.parse::<f64>() else {
+        return false;
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.unwrap_or_default().as_secs_f64();
+    UNITS_PER_SECOND
+        .iter()
+        .any(|units| (number / units - now).abs() < DAY.as_secs_f64())
 }
 
 #[cfg(test)]

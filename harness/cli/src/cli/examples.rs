@@ -56,7 +56,7 @@ Examples:
 
 pub(super) const SCENARIO: &str = "\
 Examples:
-  rehearse scenario                    Write the findings of the latest run
+  rehearse scenario                    Write the findings of the latest run as scenarios
   rehearse scenario --point 5f0c21ab   Write one of them";
 
 pub(super) const LSP: &str = "\

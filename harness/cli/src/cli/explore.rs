@@ -24,12 +24,13 @@ use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_gherkin::report::{ReportOptions, Stream};
 use rehearsal_gherkin::{Evidence, RunInfo, RunResult};
 use rehearsal_manifest::Manifest;
-use rehearsal_run::shards::{Command, ShardFile, Shards};
+use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard, command_line};
 
 use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
 use super::console::columns;
+use super::merge::MergedShards;
 use super::options::{AcceptArguments, AcceptedFiles, SystemArguments};
 use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, check_writable, route, write_reports,
@@ -430,7 +431,7 @@ fn accept_command(
 
 /// Combines the results of all shards, prints them, and writes the reports of a new run.
 pub(super) fn merge(
-    (shards, problems): (&Shards, Vec<Evidence>),
+    MergedShards { shards, problems }: MergedShards<'_>,
     system: &SystemArguments,
     gate: &AcceptArguments,
     options: ReportOptions,

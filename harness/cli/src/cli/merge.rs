@@ -62,35 +62,26 @@ pub(super) fn merge(
         .map(|gap| Evidence::new(Exit::Inconclusive, gap))
         .collect();
     let mut gate = arguments.gate.clone();
-    let is_not_saved = !gaps.is_empty() && gate.accept.take().is_some();
+    // The findings of a missing shard would be dropped from the accepted file.
+    let is_not_saved = !gaps.is_empty() && gate.accept.is_some();
+    if is_not_saved {
+        gate.accept = None;
+    }
     // A shard that was killed while it started has no summary.
     let summaries = runs.iter().filter(|run| run.join(SUMMARY).exists());
     let recorded: Result<Vec<_>, _> = summaries.map(|run| RecordedResults::read(run)).collect();
     let recorded = recorded.map_err(CommandError::invalid)?;
-    let mut problems = Vec::new();
-    for evidence in recorded
-        .iter()
-        .flat_map(|shard| &shard.result.evidence)
-        .chain(&gaps)
-    {
-        if evidence.verdict != Exit::Interrupted
-            && !is_derived(evidence)
-            && !problems.contains(evidence)
-        {
-            problems.push(evidence.clone());
-        }
-    }
-    let all = (&shards, problems.clone());
+    let problems = combine_problems(&recorded, &gaps);
+    let merged = MergedShards {
+        shards: &shards,
+        problems: problems.clone(),
+    };
     let mut exit = match shards.command() {
-        Command::Run => merge_runs(all, &recorded, system, &gate, options, console)?,
-        Command::Explore => explore::merge(
-            all,
-            system,
-            &gate,
-            options,
-            arguments.verbose.sql(),
-            console,
-        )?,
+        Command::Run => merge_runs(merged, &recorded, system, &gate, options, console)?,
+        Command::Explore => {
+            let sql = arguments.verbose.sql();
+            explore::merge(merged, system, &gate, options, sql, console)?
+        }
         Command::Mutate => mutate::merge(&shards, system, &gate, console)?,
     };
     shards.mark_merged();
@@ -104,9 +95,30 @@ pub(super) fn merge(
     Ok(exit)
 }
 
+/// The shards of one run.
+pub(super) struct MergedShards<'a> {
+    pub(super) shards: &'a Shards,
+    /// The problems that belong to no single test, such as a missing shard.
+    pub(super) problems: Vec<Evidence>,
+}
+
+/// Returns each problem of the shards once, followed by the `gaps` between them.
+fn combine_problems(recorded: &[RecordedResults], gaps: &[Evidence]) -> Vec<Evidence> {
+    let mut problems = Vec::new();
+    let of_shards = recorded.iter().flat_map(|shard| &shard.result.evidence);
+    for evidence in of_shards.chain(gaps) {
+        // An interrupted shard is among the gaps, and the merge derives evidence again from all tests.
+        let is_replaced = evidence.verdict == Exit::Interrupted || is_derived(evidence);
+        if !is_replaced && !problems.contains(evidence) {
+            problems.push(evidence.clone());
+        }
+    }
+    problems
+}
+
 /// Combines the shards of `rehearse run`, and writes the reports into a new run directory.
 fn merge_runs(
-    (shards, problems): (&Shards, Vec<Evidence>),
+    MergedShards { shards, problems }: MergedShards<'_>,
     recorded: &[RecordedResults],
     system: &SystemArguments,
     gate: &AcceptArguments,
@@ -147,6 +159,7 @@ fn merge_runs(
         let mut info = Arc::clone(info);
         Arc::make_mut(&mut info).id = ScenarioId(result.scenarios.len());
         let mut outcome = ScenarioOutcome::clone(outcome);
+        // The shard may have been checked against another accepted file than this merge is.
         outcome.restore();
         let history = outcome.history.as_deref();
         outcome.history = copy_files(history, &shard.run.directory, &run.directory)
@@ -177,5 +190,6 @@ fn merge_runs(
     let all = checked.scenarios.len();
     console.print(&format!("{text}{passed} of {all} scenarios passed\n"));
     let written = write_reports(&RecordedResults::new(run, checked, rerun), options, console);
+    // `conclude` applies the accepted file itself, and `--accept` needs the failures as they were.
     Ok(conclude(gate, &result, console)?.max(written))
 }

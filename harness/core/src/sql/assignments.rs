@@ -99,7 +99,9 @@ fn parse_update(tokens: &mut AssignedTokens<'_>) -> Option<Assignments> {
         if token.is("set") {
             break;
         }
-        (token.is_symbol("*") || token.name().is_some()).then_some(())?;
+        if !token.is_symbol("*") && token.name().is_none() {
+            return None;
+        }
     }
     let columns = assignments(tokens, &[])?;
     Some(Assignments { table, columns })
@@ -114,26 +116,32 @@ fn parse_upsert(tokens: &mut AssignedTokens<'_>) -> Option<Assignments> {
         tokens.next()?.name()?;
     }
     let names = names(tokens)?;
-    tokens.next()?.is("values").then_some(())?;
-    tokens.next()?.is_symbol("(").then_some(())?;
+    expect(tokens, &["values", "("])?;
     let mut row = Vec::new();
     for name in &names {
         let (value, end) = value(tokens, &[])?;
         row.push((name.clone(), value));
         let closes = row.len() == names.len();
-        end?.is_symbol(if closes { ")" } else { "," })
-            .then_some(())?;
+        if !end?.is_symbol(if closes { ")" } else { "," }) {
+            return None;
+        }
     }
-    for word in ["on", "conflict"] {
-        tokens.next()?.is(word).then_some(())?;
-    }
+    expect(tokens, &["on", "conflict"])?;
     let target = self::names(tokens)?;
-    target.iter().all(|one| names.contains(one)).then_some(())?;
-    for word in ["do", "update", "set"] {
-        tokens.next()?.is(word).then_some(())?;
+    if !target.iter().all(|column| names.contains(column)) {
+        return None;
     }
+    expect(tokens, &["do", "update", "set"])?;
     let columns = assignments(tokens, &row)?;
     Some(Assignments { table, columns })
+}
+
+/// Consumes these keywords and symbols. Returns `None` if other tokens come next.
+fn expect(tokens: &mut AssignedTokens<'_>, expected: &[&str]) -> Option<()> {
+    for text in expected {
+        tokens.next_if(|token| token.is(text) || token.is_symbol(text))?;
+    }
+    Some(())
 }
 
 /// Parses a table name and drops its schema.
@@ -147,7 +155,7 @@ fn table(tokens: &mut AssignedTokens<'_>) -> Option<String> {
 
 /// Parses a list of plain names, such as `(a, b)`.
 fn names(tokens: &mut AssignedTokens<'_>) -> Option<Vec<String>> {
-    tokens.next()?.is_symbol("(").then_some(())?;
+    expect(tokens, &["("])?;
     let mut names = Vec::new();
     loop {
         names.push(tokens.next()?.name()?.into_owned());
@@ -155,7 +163,9 @@ fn names(tokens: &mut AssignedTokens<'_>) -> Option<Vec<String>> {
         if sign.is_symbol(")") {
             return Some(names);
         }
-        sign.is_symbol(",").then_some(())?;
+        if !sign.is_symbol(",") {
+            return None;
+        }
     }
 }
 
@@ -167,7 +177,7 @@ fn assignments(
     let mut columns = Vec::new();
     loop {
         let column = tokens.next()?.name()?.into_owned();
-        tokens.next()?.is_symbol("=").then_some(())?;
+        expect(tokens, &["="])?;
         let (value, end) = value(tokens, excluded)?;
         columns.push((column, value));
         match end {
@@ -219,7 +229,7 @@ fn value<'a>(
             Token::Word(_) | Token::Quoted(_) => {
                 let name = token.name()?;
                 if name == "excluded" {
-                    tokens.next()?.is_symbol(".").then_some(())?;
+                    expect(tokens, &["."])?;
                     let column = tokens.next()?.name()?;
                     let (_, value) = excluded.iter().find(|(name, _)| *name == column)?;
                     parts.extend(value.iter().cloned());
@@ -228,7 +238,9 @@ fn value<'a>(
                 let calls = tokens.peek().is_some_and(|next| next.is_symbol("("));
                 let is_value = matches!(token, Token::Word(_)) && VALUE_KEYWORDS.contains(&&*name);
                 let is_pure = calls && PURE_FUNCTIONS.contains(&&*name);
-                (names_type || is_value || is_pure).then_some(())?;
+                if !(names_type || is_value || is_pure) {
+                    return None;
+                }
                 parts.push(ValuePart::Text(name.into_owned()));
             }
         }

@@ -142,7 +142,7 @@ struct Writer<'a> {
 enum PreviousToken {
     Name,
     /// A keyword that precedes a table name.
-    Table,
+    TableKeyword,
     Dot,
     Other,
 }
@@ -160,7 +160,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes `parts` as one token.
-    fn put(&mut self, parts: &[&str]) {
+    fn write_token(&mut self, parts: &[&str]) {
         if self.text.is_empty() {
             self.text.push(SEPARATOR);
         }
@@ -180,16 +180,17 @@ impl<'a> Writer<'a> {
             Token::Word(_) | Token::Quoted(_) => self.push_name(token),
             Token::Text { .. } => {
                 let content = token.content().unwrap_or_default();
-                // The opening quote keeps a literal from matching a name with the same text.
-                self.put(&["'", &content.to_lowercase()]);
+                // A pattern ignores case, also in literals. The opening quote keeps a literal from
+                // matching a name with the same text.
+                self.write_token(&["'", &content.to_lowercase()]);
                 PreviousToken::Other
             }
             Token::Number(number) => {
-                self.put(&[&number.to_ascii_lowercase()]);
+                self.write_token(&[&number.to_ascii_lowercase()]);
                 PreviousToken::Other
             }
             Token::Parameter(number) => {
-                self.put(&["$", number]);
+                self.write_token(&["$", number]);
                 PreviousToken::Other
             }
             Token::Symbol(sign) => {
@@ -197,7 +198,7 @@ impl<'a> Writer<'a> {
                 if dot && self.drop_public() {
                     return;
                 }
-                self.put(&[sign]);
+                self.write_token(&[sign]);
                 if dot {
                     PreviousToken::Dot
                 } else {
@@ -211,28 +212,28 @@ impl<'a> Writer<'a> {
         let name = token.name().unwrap_or(Cow::Borrowed(""));
         let quoted = matches!(token, Token::Quoted(_)) && !is_plain(&name);
         // `ONLY` is dropped, so that the pattern `UPDATE jobs` matches `UPDATE ONLY jobs`.
-        if !quoted && name == "only" && self.last == PreviousToken::Table {
-            return PreviousToken::Table;
+        if !quoted && name == "only" && self.last == PreviousToken::TableKeyword {
+            return PreviousToken::TableKeyword;
         }
         let temporary = self.scope.temporary;
-        if self.last == PreviousToken::Table
+        if self.last == PreviousToken::TableKeyword
             && temporary.is_some_and(|names| names.contains(&*name))
         {
             // This is one token, so that a pattern for the permanent table does not match.
-            self.put(&["pg_temp.", &name]);
+            self.write_token(&["pg_temp.", &name]);
             return PreviousToken::Name;
         }
         let start = self.text.len();
-        self.put(&[if quoted { "\"" } else { "" }, &name]);
+        self.write_token(&[if quoted { "\"" } else { "" }, &name]);
         let keyword = matches!(token, Token::Word(_)) && precedes_table(&name);
         // `DO UPDATE SET` and `FOR UPDATE SKIP LOCKED` name no table.
         let is_clause =
             matches!(token, Token::Word(_)) && matches!(&*name, "set" | "skip" | "nowait" | "of");
-        if self.last == PreviousToken::Table && !keyword && !is_clause {
+        if self.last == PreviousToken::TableKeyword && !keyword && !is_clause {
             self.table = Some(start);
         }
         if keyword && self.last != PreviousToken::Dot {
-            PreviousToken::Table
+            PreviousToken::TableKeyword
         } else {
             PreviousToken::Name
         }
@@ -264,8 +265,8 @@ impl<'a> Writer<'a> {
         }
         // The separator before `public` stays, because it also ends the previous token.
         self.text.truncate(self.text.len() - PUBLIC.len() + 1);
-        if self.text.ends_with("\u{1}.\u{1}") {
-            let before_database = self.text[..self.text.len() - 3].rfind(SEPARATOR);
+        if let Some(up_to_database) = self.text.strip_suffix("\u{1}.\u{1}") {
+            let before_database = up_to_database.rfind(SEPARATOR);
             self.text.truncate(before_database.map_or(0, |at| at + 1));
         }
         if self.text.len() == 1 {
@@ -281,7 +282,7 @@ impl<'a> Writer<'a> {
         // A table name at the very end is still waiting for its next token.
         self.qualify(Token::Symbol(";"));
         while self.text.ends_with("\u{1};\u{1}") {
-            self.text.truncate(self.text.len() - 2);
+            self.text.truncate(self.text.len() - ";\u{1}".len());
         }
         if self.text.len() == 1 {
             self.text.clear();

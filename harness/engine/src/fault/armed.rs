@@ -59,6 +59,16 @@ pub(crate) enum Phase {
     Ended,
 }
 
+/// When a stage hit is counted for the triggers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timing {
+    /// While the call that has reached the stage is blocked.
+    AtCall,
+    /// A second time, because the message of that call has only now been identified. A trigger that
+    /// accepts any message has counted the hit already.
+    Late,
+}
+
 /// A trigger to handle because a process has reached a stage. A [`Trigger::Total`] is only a
 /// candidate: the caller must still check that the total has reached the trigger's value.
 pub(crate) struct DueTrigger {
@@ -233,15 +243,12 @@ impl Faults {
 
     /// Records that `process` has reached `stage`, and returns the triggers that may fire as a
     /// result.
-    ///
-    /// If `late` is true, this hit was already recorded once, while its message was unknown.
-    /// Triggers that accept any message counted the hit then, so they do not count it again.
     pub(crate) fn count_stage(
         &mut self,
         stage: &StageName,
         message: Option<&MessageName>,
         process: &Incarnation,
-        late: bool,
+        timing: Timing,
     ) -> Vec<DueTrigger> {
         let mut due = Vec::new();
         for armed in &mut self.armed {
@@ -250,7 +257,7 @@ impl Faults {
                     Trigger::Total { .. } => true,
                     Trigger::StageReached { times, .. }
                         if trigger.matches(stage, message)
-                            && !(late && trigger.accepts_any_message()) =>
+                            && !(timing == Timing::Late && trigger.accepts_any_message()) =>
                     {
                         armed.trigger_hits += 1;
                         let is_met = armed.trigger_hits >= *times;

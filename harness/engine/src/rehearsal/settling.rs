@@ -12,26 +12,27 @@ use super::not_idle::Reason;
 /// Tracks the time since the last effect.
 pub(super) struct SettleTimer {
     duration: Option<Duration>,
-    effect: u64,
+    /// The number of the history entry for the last effect.
+    last_effect: u64,
     since: Instant,
 }
 
 impl SettleTimer {
-    /// Starts the wait at `now`. `effect` is the number of the history entry for the last effect.
-    /// That number does not say when the effect happened, so the full duration is waited.
-    pub(super) fn new(duration: Option<Duration>, effect: u64, now: Instant) -> Self {
+    /// Starts the wait at `now`. The entry `last_effect` does not say when that effect happened,
+    /// so the full duration is waited.
+    pub(super) fn new(duration: Option<Duration>, last_effect: u64, now: Instant) -> Self {
         Self {
             duration,
-            effect,
+            last_effect,
             since: now,
         }
     }
 
     /// Returns a reason to keep waiting until `settle` has passed since the latest effect.
-    pub(super) fn check(&mut self, effect: u64, now: Instant) -> Option<Reason> {
+    pub(super) fn check(&mut self, last_effect: u64, now: Instant) -> Option<Reason> {
         let duration = self.duration?;
-        if effect > self.effect {
-            self.effect = effect;
+        if last_effect > self.last_effect {
+            self.last_effect = last_effect;
             self.since = now;
         }
         (now - self.since < duration).then_some(Reason::Settling { duration })

@@ -116,8 +116,7 @@ pub(crate) fn help(line: &str) -> Option<String> {
     };
     let step = STEP_KEYWORDS.into_iter().min_by_key(distance)?;
     let max_distance = 1 + usize::from(step.len() > 4);
-    (distance(&step) <= max_distance).then_some(())?;
-    Some(format!("did you mean `{step} …`?"))
+    (distance(&step) <= max_distance).then(|| format!("did you mean `{step} …`?"))
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
@@ -20,10 +19,11 @@ use rehearsal_sql::table::TableWatcher;
 use serde_json::Value;
 
 use super::catalog;
+use super::counters::Counters;
 use super::queue_tables::{LIMIT_LOCK_WAITS, MySqlTables};
 use super::state::Snapshot;
 use super::template::{Template, placeholders};
-use crate::client::{Client, Pool, QueryError, quote_name, texts, to_json};
+use crate::client::{Client, Pool, QueryError, texts, to_json};
 use crate::proxy::{self, Shared};
 use crate::response::{Outcome, text_row};
 
@@ -36,15 +36,6 @@ const LOCK_WAITS_SQL: &str = "select state from information_schema.processlist \
     where db = database() and id <> connection_id() and command in ('Query', 'Execute'); \
     show global status like 'Innodb_row_lock_current_waits'";
 
-const ID_COLUMNS_SQL: &str = "select table_name, column_name, data_type from information_schema.columns \
-    where table_schema = database() and extra like '%auto_increment%' order by 1";
-
-/// Half the distance between two counters, which keeps a new one apart from the others.
-const NEW_COUNTER_SHIFT: i64 = 500;
-/// How long to try to move the counter of a table that is in use, and the pause between attempts.
-const MAX_TABLE_WAIT: Duration = Duration::from_secs(1);
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
-
 pub(super) struct Database {
     template: Template,
     name: String,
@@ -54,9 +45,8 @@ pub(super) struct Database {
     start: Snapshot,
     /// Replaces `start` once the rows of a sample have been loaded.
     loaded: OnceLock<Snapshot>,
-    shared: Shared,
-    /// The amount by which the counters of the prepared tables were advanced, and those tables.
-    advanced: OnceLock<(i64, Vec<String>)>,
+    proxy_state: Shared,
+    counters: Counters,
 }
 
 impl Database {
@@ -103,7 +93,7 @@ impl Database {
                 .cloned()
                 .collect(),
         };
-        let shared = Shared {
+        let proxy_state = Shared {
             watcher: Arc::new(TableWatcher::new(context, Box::new(tables))),
             has_other_engines: Arc::new(start.has_other_engines.into()),
             ..template.shared(&name)
@@ -115,50 +105,18 @@ impl Database {
             pool,
             start,
             loaded: OnceLock::new(),
-            shared,
-            advanced: OnceLock::new(),
+            proxy_state,
+            counters: Counters::default(),
         })
     }
+}
 
-    /// Returns the table, name and type of each column that generates IDs.
-    async fn id_columns(&self) -> Result<Vec<Vec<String>>, QueryFailure> {
-        let outcome = self.query(ID_COLUMNS_SQL.to_owned()).await?;
-        Ok(texts(&outcome).collect())
-    }
-
-    /// Moves the counter of one `row` from [`Self::id_columns`].
-    async fn advance_counter(
-        &self,
-        row: &[String],
-        amount: i64,
-        index: i64,
-    ) -> Result<(), QueryFailure> {
-        let table = quote_name(&row[0]);
-        let column = quote_name(&row[1]);
-        let highest = self
-            .query(format!("select max({column}) from {table}"))
-            .await?;
-        let last = texts(&highest)
-            .flatten()
-            .find_map(|text| text.parse().ok())
-            .unwrap_or(0_i64);
-        let next = last.saturating_add(1 + distance(amount, index, &row[2], last));
-        // Once processes run, a waiting `alter` can deadlock with them. Only MariaDB has `nowait`.
-        let wait = self.advanced.get().map_or("", |_| "/*M! nowait */");
-        self.query(format!(
-            "alter table {table} {wait} auto_increment = {next}"
-        ))
-        .await
-        .map(drop)
-    }
-
-    async fn query(&self, query: String) -> Result<Outcome, QueryFailure> {
-        let outcome = self.pool.query(&query).await;
-        outcome.map_err(|error| QueryFailure {
-            query,
-            reason: error.to_string(),
-        })
-    }
+pub(super) async fn run_query(pool: &Pool, query: String) -> Result<Outcome, QueryFailure> {
+    let outcome = pool.query(&query).await;
+    outcome.map_err(|error| QueryFailure {
+        query,
+        reason: error.to_string(),
+    })
 }
 
 async fn snapshot(pool: &Pool, name: &str, has_own_server: bool) -> Result<Snapshot, QueryError> {
@@ -176,24 +134,9 @@ async fn snapshot(pool: &Pool, name: &str, has_own_server: bool) -> Result<Snaps
     }
 }
 
-/// Returns how far to move the counter of the table at `index`, if its highest ID is `last`.
-///
-/// The index keeps two tables from generating the same IDs. A small type gets a part of the distance.
-fn distance(amount: i64, index: i64, data_type: &str, last: i64) -> i64 {
-    let bits = match data_type {
-        "tinyint" => 7,
-        "smallint" => 15,
-        "mediumint" => 23,
-        _ => 31,
-    };
-    let room = (1_i64 << bits).saturating_sub(last).max(0);
-    let wanted = amount + 1000 * index;
-    (wanted * room.min(2_000_000) / 2_000_000).min(room / 2)
-}
-
 impl Lease for Database {
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
-        placeholders(&self.shared.login, address)
+        placeholders(&self.proxy_state.login, address)
     }
 
     fn state<'a>(&'a self, _: &'a DependencyName) -> BoxFuture<'a, Result<Vec<Store>, String>> {
@@ -216,7 +159,7 @@ impl Lease for Database {
     }
 
     fn queues(&self) -> Option<&dyn Queues> {
-        Some(&*self.shared.watcher)
+        Some(&*self.proxy_state.watcher)
     }
 
     fn database(&self) -> Option<&dyn SqlDatabase> {
@@ -241,7 +184,7 @@ impl Lease for Database {
         _: &dyn ProtocolRuntime,
         context: ProxyContext,
     ) -> BoxFuture<'a, io::Result<Proxy>> {
-        Box::pin(proxy::open(context, self.shared.clone()))
+        Box::pin(proxy::open(context, self.proxy_state.clone()))
     }
 }
 
@@ -252,9 +195,8 @@ impl SqlDatabase for Database {
         job: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>> {
         Box::pin(async move {
-            let outcome = self
-                .query(MySqlDialect::bind(query, job.unwrap_or_default()))
-                .await?;
+            let query = MySqlDialect::bind(query, job.unwrap_or_default());
+            let outcome = run_query(&self.pool, query).await?;
             let rows = outcome
                 .rows
                 .iter()
@@ -297,67 +239,24 @@ impl SqlDatabase for Database {
                 query: LOCK_WAITS_SQL.to_owned(),
                 reason: error.to_string(),
             })?;
-            let mut values: Vec<String> = outcomes
-                .iter()
-                .flat_map(texts)
-                .filter_map(|mut row| row.pop())
-                .collect();
-            let has_row_waits = values.pop().is_some_and(|count| count != "0");
-            Ok(values.iter().any(|state| {
+            let [sessions, row_waits] = &outcomes[..] else {
+                return Ok(false);
+            };
+            let last_column = |outcome| texts(outcome).filter_map(|mut row| row.pop());
+            // A session that waits for a row shows no special state, and the count covers the whole
+            // server. So any statement of this database may be the one that waits.
+            let has_row_waits = last_column(row_waits).any(|count| count != "0");
+            Ok(last_column(sessions).any(|state| {
                 has_row_waits || state.starts_with("Waiting for table") || state == "User lock"
             }))
         })
     }
 
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
-        Box::pin(async move {
-            let columns = self.id_columns().await?;
-            for (row, index) in columns.iter().zip(1..) {
-                self.advance_counter(row, amount, index).await?;
-            }
-            let tables = columns.iter().map(|row| row[0].clone()).collect();
-            self.advanced.get_or_init(|| (amount, tables));
-            Ok(())
-        })
+        Box::pin(self.counters.advance_prepared(&self.pool, amount))
     }
 
     fn advance_new_sequences(&self) -> BoxFuture<'_, Result<(), QueryFailure>> {
-        Box::pin(async move {
-            let Some((amount, prepared)) = self.advanced.get() else {
-                return Ok(());
-            };
-            let amount = amount + NEW_COUNTER_SHIFT;
-            let mut columns = self.id_columns().await?;
-            columns.retain(|row| !prepared.contains(&row[0]));
-            for (row, index) in columns.iter().zip(1..) {
-                // A process may keep a transaction open on its table, or have dropped it. That must
-                // not fail the test, so the counter then stays where it is.
-                let deadline = Instant::now() + MAX_TABLE_WAIT;
-                while self.advance_counter(row, amount, index).await.is_err()
-                    && Instant::now() < deadline
-                {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-            }
-            Ok(())
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::distance;
-
-    #[test]
-    fn a_counter_moves_by_its_own_distance_and_stays_in_range() {
-        assert_eq!(
-            [1, 2].map(|index| distance(700_000, index, "int", 5)),
-            [701_000, 702_000]
-        );
-        assert_eq!(
-            [700_000, 810_000].map(|amount| distance(amount, 1, "tinyint", 28)),
-            [35, 40]
-        );
-        assert_eq!(distance(700_000, 1, "tinyint", 200), 0);
+        Box::pin(self.counters.advance_new(&self.pool))
     }
 }

@@ -5,6 +5,7 @@
 //! server that is external or in a container, it gets a copy of the tables instead.
 
 mod catalog;
+mod counters;
 mod database;
 mod queue_tables;
 mod rows;

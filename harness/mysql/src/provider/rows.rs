@@ -16,9 +16,12 @@ const COLUMNS_SQL: &str = "select table_name, column_name, data_type from inform
 async fn targets(pool: &Pool) -> Result<BTreeMap<String, Target>, QueryError> {
     let mut targets: BTreeMap<String, Target> = BTreeMap::new();
     for row in texts(&pool.query(COLUMNS_SQL).await?) {
-        let target = targets.entry(row[0].clone()).or_default();
-        target.sql_name = quote_name(&row[0]);
-        target.types.insert(row[1].clone(), row[2].clone());
+        let [table, column, data_type] = &row[..] else {
+            continue;
+        };
+        let target = targets.entry(table.clone()).or_default();
+        target.sql_name = quote_name(table);
+        target.types.insert(column.clone(), data_type.clone());
     }
     Ok(targets)
 }

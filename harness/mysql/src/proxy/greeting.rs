@@ -41,7 +41,9 @@ impl Hello {
     pub(super) fn parse(payload: &[u8], offered: Flags) -> Option<Self> {
         let (fixed, rest) = payload.split_first_chunk::<FIXED_LEN>()?;
         let flags = Flags::from_bits_truncate(u32::from_le_bytes(*fixed.first_chunk()?)) & offered;
-        flags.contains(Flags::CLIENT_PROTOCOL_41).then_some(())?;
+        if !flags.contains(Flags::CLIENT_PROTOCOL_41) {
+            return None;
+        }
         let mut fields = ParseBuf(rest);
         let user = fields.eat_null_str().to_vec();
         let scramble = fields.checked_eat_lenenc_str()?.to_vec();

@@ -454,7 +454,9 @@ impl PgConnection {
             let Some(piece) = taken? else {
                 return Ok(self.copy.is_open());
             };
-            if let (true, Some(outstanding)) = (piece.synced, &mut self.outstanding) {
+            if piece.synced
+                && let Some(outstanding) = &mut self.outstanding
+            {
                 outstanding.round_trip.extend_to_sync();
             }
             // `forward` can read more client data into the buffer, so the loop must check the

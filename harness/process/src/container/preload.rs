@@ -63,8 +63,8 @@ async fn run_loader(
     Some(outcome)
 }
 
-/// Keeps the items that `image` has in a list to which the harness has added `library` or a file
-/// beside it, such as a preloaded allocator. The container's variable would replace the image's.
+/// Prepends the image's value to each list variable that the harness has extended. The container's
+/// variable would otherwise replace it, and the image would lose its allocator, for example.
 pub(super) async fn keep_defaults(
     engine: &Engine,
     image: &str,
@@ -79,19 +79,23 @@ pub(super) async fn keep_defaults(
 }
 
 fn prepend_defaults(defaults: &[String], directory: &str, environment: &mut Variables) {
-    for (name, own) in defaults
+    for (name, image_value) in defaults
         .iter()
         .filter_map(|assignment| assignment.split_once('='))
     {
         if let Some((_, separator)) = LISTS.iter().find(|(list, _)| *list == name)
             && let Some(items) = environment.get_mut(&OsString::from(name))
-            && [directory, "trustStore="]
-                .iter()
-                .any(|ours| items.to_string_lossy().contains(ours))
+            && has_our_item(&items.to_string_lossy(), directory)
         {
-            *items = format!("{own}{separator}{}", items.display()).into();
+            *items = format!("{image_value}{separator}{}", items.display()).into();
         }
     }
+}
+
+/// The harness adds files from the library's `directory`, and for Java a trust store with the
+/// proxies' certificate. Any other value comes from the manifest, which may replace the image's.
+fn has_our_item(list: &str, directory: &str) -> bool {
+    list.contains(directory) || list.contains("trustStore=")
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ fn write_length(out: &mut Vec<u8>, length: usize) {
     out.extend_from_slice(b"\r\n");
 }
 
+/// Every message has a length, and this is cheaper than the formatting machinery.
 fn write_number(out: &mut Vec<u8>, number: usize) {
     if number >= 10 {
         write_number(out, number / 10);
@@ -212,7 +213,8 @@ impl ResponseMessage {
         let body = if has_no_body(self.status) || request.method == "HEAD" {
             // These responses have no body, but may declare the length of the body that a normal
             // `GET` would return.
-            if let (false, Some(length)) = (self.status == 204, self.headers.get("content-length"))
+            if self.status != 204
+                && let Some(length) = self.headers.get("content-length")
             {
                 write_header(&mut out, "content-length", length.as_bytes());
             }

@@ -186,7 +186,7 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
         let received_by_role = received.get(&incarnation.role);
         let is_undelivered = received_by_role.is_some_and(|all| !all.contains(message))
             && !created.contains(message);
-        if let (true, Some(dependency)) = (is_undelivered, dependency_without_selector(stage)) {
+        if is_undelivered && let Some(dependency) = dependency_without_selector(stage) {
             let hits = found.entry((stage, &incarnation.role));
             let hits = hits.or_insert_with(|| UndeliveredHits::new(dependency));
             hits.seqs.push(entry.seq);

@@ -32,7 +32,7 @@ use super::fault_log::FaultLog;
 use super::outages::Outages;
 use super::shared::Shared;
 use super::survey::Survey;
-use crate::fault::armed::{DueTrigger, Phase};
+use crate::fault::armed::{DueTrigger, Phase, Timing};
 use crate::fault::{CallFilter, Effect, Fault, Point, Times, Trigger};
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 
@@ -292,21 +292,18 @@ impl FaultSchedule {
     }
 
     /// Starts or ends the faults that are waiting for `stage` to be reached.
-    ///
-    /// Normally, the call that reached the stage is blocked until this method returns. If `late` is
-    /// true, that call has already continued, and its message has only now been identified.
     pub(super) async fn advance_by_stage(
         &self,
         stage: &StageName,
         message: Option<&MessageName>,
         process: &Incarnation,
-        late: bool,
+        timing: Timing,
     ) {
         let due = self
             .shared
             .state()
             .faults
-            .count_stage(stage, message, process, late);
+            .count_stage(stage, message, process, timing);
         for DueTrigger {
             fault,
             phase,

@@ -11,6 +11,7 @@ use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::fault_schedule::FaultSchedule;
 use super::shared::{Shared, State};
+use crate::fault::armed::Timing;
 use crate::rehearsal::correlation::PendingCorrelation;
 use crate::rehearsal::correlation::deferred::RecordKind;
 
@@ -387,12 +388,14 @@ impl MessageTracker {
         let late = state.resolve();
         // The caller holds the state lock, which `advance_by_stage` needs too. So that runs in a
         // separate task.
-        if let (false, Ok(runtime)) = (late.is_empty(), tokio::runtime::Handle::try_current()) {
+        if !late.is_empty()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
             let faults = Arc::clone(&self.faults);
             runtime.spawn(async move {
                 for (stage, message, incarnation) in late {
                     faults
-                        .advance_by_stage(&stage, Some(&message), &incarnation, true)
+                        .advance_by_stage(&stage, Some(&message), &incarnation, Timing::Late)
                         .await;
                 }
             });

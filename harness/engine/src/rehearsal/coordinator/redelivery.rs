@@ -128,7 +128,9 @@ impl Redelivery {
     }
 
     pub(super) fn requeue(&self, orphans: Vec<Delivery>) {
-        if let (false, Some(injector)) = (orphans.is_empty(), self.shared.injector()) {
+        if !orphans.is_empty()
+            && let Some(injector) = self.shared.injector()
+        {
             tokio::spawn(injector.expire(orphans));
         }
     }

@@ -1,4 +1,9 @@
 //! Records stage hits. A *stage hit* occurs when a process reaches a stage for a message.
+//!
+//! A worker can reach a stage before the client has learned the job's ID. The hit is then recorded
+//! at once with a *presumed* message or none, and a [deferred record] corrects it later.
+//!
+//! [deferred record]: crate::rehearsal::correlation::deferred
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,6 +18,7 @@ use super::fault_schedule::FaultSchedule;
 use super::message_tracker::MessageTracker;
 use super::shared::Shared;
 use super::survey::announcement;
+use crate::fault::armed::Timing;
 use crate::rehearsal::correlation::deferred::RecordKind;
 use crate::rehearsal::correlation::{Correlation, PendingCorrelation};
 use crate::stage;
@@ -87,14 +93,13 @@ impl StageRecorder {
         for hit in stage_hits {
             let subjects = self.shared.state().correlator.subjects(&hit);
             for subject in subjects {
-                let all = self.record_hit(call, &hit.stage, subject, &incarnation);
-                for attribution in all {
+                for attribution in self.record_hit(call, &hit.stage, subject, &incarnation) {
                     let message = attribution
                         .message
                         .as_ref()
                         .or(attribution.presumed.as_ref());
                     self.faults
-                        .advance_by_stage(&hit.stage, message, &incarnation, false)
+                        .advance_by_stage(&hit.stage, message, &incarnation, Timing::AtCall)
                         .await;
                     recorded.push((hit.stage.clone(), attribution));
                 }
@@ -103,6 +108,7 @@ impl StageRecorder {
         recorded
     }
 
+    /// Records one entry for each message that `subject` is known to belong to, or one without a message.
     fn record_hit(
         &self,
         call: &Call,
@@ -120,13 +126,14 @@ impl StageRecorder {
             .correlator
             .correlate_hit(call, stage, subject);
         let mut recorded = Vec::new();
-        let mut entries = Vec::new();
-        let written = self.shared.state().terminal_stages.confirmed_messages(
+        let mut first_entry = None;
+        // A statement can name a message without changing its row, which reaches no terminal stage.
+        let reached = self.shared.state().terminal_stages.confirmed_messages(
             stage,
             subject,
             each_or_none(messages),
         );
-        for message in written {
+        for message in reached {
             if let (Some(job), Some(message)) = (subject.captured.get(JOB), &message) {
                 self.messages.learn_alias(job, message);
             }
@@ -151,35 +158,33 @@ impl StageRecorder {
                     .activity
                     .record_effect(&call.caller, seq);
             }
-
-            entries.push(seq);
+            first_entry.get_or_insert(seq);
             recorded.push(HitAttribution {
                 message,
                 presumed: presumed.clone(),
                 deferred: None,
             });
         }
-        if let Some(unresolved) = pending {
-            let more = self.reserve_entries(call, stage, incarnation, subject, &unresolved);
-            let first = unresolved
-                .guessed
-                .then(|| entries.first().copied())
-                .flatten();
-            let hit_messages = recorded.iter().filter_map(|hit| hit.message.clone());
-            let hit_messages: BTreeSet<MessageName> = hit_messages.collect();
+        if let Some(pending) = pending {
+            let known: BTreeSet<MessageName> = recorded
+                .iter()
+                .filter_map(|hit| hit.message.clone())
+                .collect();
             let kind = RecordKind::StageHit {
                 stage: stage.clone(),
                 incarnation: incarnation.clone(),
                 rows_unknown: matches!(subject.effect, Effect::Unreported(_)),
                 job: subject.captured.get(JOB).cloned(),
-                reported: hit_messages.first().cloned().or(presumed),
+                reported: known.first().cloned().or(presumed),
             };
-            let entries = first.into_iter().chain(more);
-            let number = self
-                .messages
-                .defer(unresolved, &hit_messages, entries, kind);
-            for it in &mut recorded {
-                it.deferred = Some(number);
+            // The first entry may change only if no ID has identified its message. The reserved ones
+            // are for the other messages of a batch.
+            let correctable = first_entry.filter(|_| pending.guessed);
+            let reserved = self.reserve_entries(call, stage, incarnation, subject, &pending);
+            let entries = correctable.into_iter().chain(reserved);
+            let record = self.messages.defer(pending, &known, entries, kind);
+            for attribution in &mut recorded {
+                attribution.deferred = Some(record);
             }
         }
         recorded
@@ -222,9 +227,9 @@ impl StageRecorder {
         stage: &StageName,
         incarnation: &Incarnation,
         subject: &Subject,
-        unresolved: &PendingCorrelation,
+        pending: &PendingCorrelation,
     ) -> Vec<u64> {
-        let deferred = |_| {
+        let reserve = |_| {
             self.shared.history().append(Event::UnattributedStage {
                 stage: stage.clone(),
                 incarnation: incarnation.clone(),
@@ -232,7 +237,7 @@ impl StageRecorder {
                 captured: subject.captured.clone().into(),
             })
         };
-        (0..unresolved.max_extra).map(deferred).collect()
+        (0..pending.max_extra).map(reserve).collect()
     }
 }
 

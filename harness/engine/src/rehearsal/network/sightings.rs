@@ -295,7 +295,10 @@ pub(super) fn describe_refusals(
         else {
             return None;
         };
-        described.insert(address.clone()).then_some(())?;
+        let is_new = described.insert(address.clone());
+        if !is_new {
+            return None;
+        }
         let listener = sightings.iter().find_map(|other| match other {
             Sighting::Bind { role, port } => {
                 let names = [format!("localhost:{port}"), format!("{role}:{port}")];
