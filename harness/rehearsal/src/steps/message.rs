@@ -47,20 +47,9 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld| {
                 submit(world, &world.declared(), Concurrency::Auto).await
             }),
-        StepDefinition::when("all messages are submitted one after the other")
-            .submission()
-            .with_synonyms("submit send in order sequentially each")
-            .doc(
-                "Submits all declared messages in order, waiting for each response before sending \
-                 the next.",
-            )
-            .example("When all messages are submitted one after the other")
-            .run(async |world: &mut ScenarioWorld| {
-                submit(world, &world.declared(), Concurrency::Exactly(1)).await
-            }),
         StepDefinition::when("all messages are submitted {int} at a time")
             .submission()
-            .with_synonyms("submit send parallel concurrently at once together")
+            .with_synonyms("submit send parallel concurrently at once together sequentially")
             .doc("Submits all declared messages, N at a time.")
             .example("When all messages are submitted 16 at a time")
             .run(async |world: &mut ScenarioWorld, concurrency: usize| {
