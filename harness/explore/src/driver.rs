@@ -169,7 +169,7 @@ fn run(
         .iter()
         .map(|finding| finding.tests[0].kind.clone())
         .collect();
-    behavior.attach_sources(&mut plan, &failing, interrupt);
+    behavior.attach_sources(&mut plan.flows, &failing, interrupt);
     run.log.save_plan(&plan)?;
     Ok(Exploration {
         interrupted: interrupt.is_raised() && run.outcomes.len() < run.total,

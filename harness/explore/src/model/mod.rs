@@ -7,6 +7,7 @@ pub(crate) mod error;
 pub(crate) mod fault_kind;
 pub(crate) mod flow;
 pub(crate) mod jobs;
+pub(crate) mod kinds;
 pub(crate) mod mark;
 pub(crate) mod outcome;
 pub(crate) mod point;

@@ -26,11 +26,11 @@ use crate::model::coverage::Coverage;
 use crate::model::error::ExploreError;
 use crate::model::flow::FlowCall;
 use crate::model::jobs::{JobCoverage, SkippedSample};
+use crate::model::kinds::{can_meet, job_of, kinds};
 use crate::model::point::Load;
 use crate::model::trace::GeneratedNames;
 use crate::observe::control::Controls;
 use crate::observe::serial::{FaultFree, Serial, run_serial};
-use crate::plan::{can_meet, job_of, kinds};
 use crate::system::deployment::Context;
 
 /// With more messages than this, only some of their orders are run.

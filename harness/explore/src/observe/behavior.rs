@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use crate::model::error::ExploreError;
 use crate::model::flow::Flow;
 use crate::model::jobs::JobCoverage;
+use crate::model::kinds::{job_of, kinds, merge_kinds};
 use crate::model::point::Phase;
 use crate::model::request::Request;
 use crate::model::routine::Routine;
@@ -21,7 +22,6 @@ use crate::observe::baseline::{Baseline, Workload};
 use crate::observe::control::{loads, run_controls};
 use crate::observe::serial::run_with_stacks;
 use crate::observe::sweepers;
-use crate::plan::{TestPlan, job_of, kinds, merge_kinds};
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
 use crate::system::start_limit::StartLimit;
@@ -205,10 +205,10 @@ impl Behavior {
             .as_deref()
     }
 
-    /// Finds the source lines of the flows of `kinds`. A failure only loses those lines.
+    /// Adds source lines to the `flows` of `kinds`. A failure only loses those lines.
     pub(crate) fn attach_sources(
         self: &Arc<Self>,
-        plan: &mut TestPlan,
+        flows: &mut [Flow],
         kinds: &[Option<String>],
         interrupt: &Interrupt,
     ) {
@@ -226,7 +226,7 @@ impl Behavior {
             .run(jobs.enumerate(), || interrupt.is_raised())
             .for_each(drop);
         let files = LazyCell::new(|| Files::new(self.context.manifest()));
-        for flow in &mut plan.flows {
+        for flow in flows {
             if let Some(Some(calls)) = self.stacks[&flow.kind].get() {
                 source::attach(flow, calls, &files);
             }
