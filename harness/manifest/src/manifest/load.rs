@@ -71,7 +71,8 @@ keys! {
     }
     /// Commands that set up a new database, such as migrations. They run once, before the first
     /// rehearsal. Each rehearsal then gets its own copy of the database. The commands can use the
-    /// other dependencies too, but what they write there is discarded. See `command`.
+    /// other dependencies too. Their S3 objects are kept, and their other writes are discarded. See
+    /// `command`.
     PREPARE("prepare") {
         shape: COMMAND_LIST,
         default: Described("none"),
