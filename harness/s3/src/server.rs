@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -27,6 +28,9 @@ use crate::xml;
 const READ_SIZE: u64 = 256 << 10;
 const INCOMPLETE: Failure = Failure(400, "IncompleteBody");
 
+/// Keeps a failing `accept` from using a whole core.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
+
 type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// Dropping this value stops the server.
@@ -46,7 +50,12 @@ impl S3Server {
         let shared = Arc::clone(&service);
         accepting.spawn(async move {
             let mut connections = JoinSet::new();
-            while let Ok((stream, _)) = listener.accept().await {
+            loop {
+                // Such an error is temporary, like a lack of file descriptors.
+                let Ok((stream, _)) = listener.accept().await else {
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                };
                 let _ = stream.set_nodelay(true);
                 let service = Arc::clone(&shared);
                 let buckets = Arc::clone(&buckets);
