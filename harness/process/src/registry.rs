@@ -136,8 +136,9 @@ impl Registry {
             return Ok(directory.clone());
         }
         let record = std::path::absolute(&self.0.directory)?;
-        let parent = record.ancestors().nth(2).unwrap_or(&record);
-        let created = self.create_directory(parent, "certificates");
+        let state_root = record.parent().unwrap_or(&record);
+        let outside = state_root.parent().unwrap_or(state_root);
+        let created = self.create_directory(outside, "certificates");
         Ok(certificates
             .insert(created.map_err(io::Error::other)?)
             .clone())

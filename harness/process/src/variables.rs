@@ -38,10 +38,9 @@ pub const JAVA_OPTIONS: &str = "JAVA_TOOL_OPTIONS";
 /// Sets one of the user's variables. It replaces the harness's value, except that Java options are joined.
 pub fn override_variable(variables: &mut Variables, name: &str, value: &str) {
     let mut value = OsString::from(value);
-    // The harness's trust store comes last, because no other has the proxies' authority.
-    if let Some(own) = variables
-        .get(OsStr::new(name))
-        .filter(|_| name == JAVA_OPTIONS)
+    // The JVM uses the last value of an option, and only our trust store has the proxies' certificate.
+    if name == JAVA_OPTIONS
+        && let Some(own) = variables.get(OsStr::new(name))
     {
         value.extend([OsStr::new(" "), own]);
     }

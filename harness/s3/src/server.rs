@@ -64,8 +64,9 @@ impl S3Server {
                     let buckets = Arc::clone(&buckets);
                     async move { Ok::<_, Infallible>(encode(handle(service, &buckets, request).await)) }
                 });
-                // A request still takes effect if the proxy stops sending, because its client has died.
+                // With `half_close`, a request is finished even if its client dies after sending it.
                 connections.spawn(http1::Builder::new().half_close(true).serve_connection(TokioIo::new(stream), handler));
+                // Free the finished tasks.
                 while connections.try_join_next().is_some() {}
             }
         });

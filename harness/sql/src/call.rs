@@ -121,11 +121,14 @@ impl ProtocolRequest for SqlRequest {
         }
     }
 
+    /// Counts the statements of the committed transaction that have found or changed a row.
     fn committed_results(&self) -> usize {
-        let earlier = self.commits.then(|| self.transaction.in_order());
-        earlier
+        if !self.commits {
+            return 0;
+        }
+        let statements = self.transaction.in_order();
+        statements
             .iter()
-            .flatten()
             .filter(|statement| !statement.is_empty)
             .count()
     }
@@ -141,7 +144,8 @@ impl ProtocolRequest for SqlRequest {
         statements.any(|statement| needs_write_access(&statement.sql))
     }
 
-    /// A rollback does not undo the change of a sequence.
+    /// Whether an `insert` changes anything depends on its reply and its commit. Only the change of a
+    /// sequence is certain from the request, because no rollback undoes it.
     fn may_change_state(&self) -> bool {
         let mut tokens =
             (self.statements.iter()).flat_map(|statement| Lexer::new(statement.sql.original()));
@@ -197,6 +201,7 @@ impl ProtocolRequest for SqlRequest {
     }
 
     fn check_repeatable(&self) -> Result<(), &'static str> {
+        // Neither SQL protocol can repeat a request, so one reason serves both.
         rehearsal_manifest::protocol::postgres::POSTGRES
             .check_duplication(None)
             .map_err(|unsupported| unsupported.reason)
@@ -209,6 +214,17 @@ fn needs_write_access(sql: &Sql) -> bool {
     Access::of(sql.original()) != Access::Read || sql.find(&NEXT_VALUE).is_some()
 }
 
+/// Four methods sound alike:
+///
+/// | Reply to | `took_effect` | `wrote` | `may_have_written` | `has_uncommitted_writes` |
+/// |---|---|---|---|---|
+/// | A `select` outside a transaction | yes | no | no | no |
+/// | An `insert` outside a transaction | yes | yes | no | no |
+/// | An `insert` inside a transaction | yes | no | no | yes |
+/// | A `select` after it | yes | no | no | unknown |
+/// | The `commit` after it | yes | yes | no | no |
+/// | `with … insert …`, whose rows the server does not count | yes | no | yes | no |
+/// | An error outside a transaction | no | no | no | no |
 impl ProtocolResponse for SqlReply {
     fn describe(&self) -> String {
         match &self.error {
@@ -266,6 +282,7 @@ impl ProtocolResponse for SqlReply {
             matches!(verb, "INSERT" | "UPDATE" | "DELETE" | "MERGE")
                 && words.next_back().is_some_and(|count| count != "0")
         });
+        // Otherwise an earlier statement may have written, which this reply does not show.
         wrote.then_some(true)
     }
 
@@ -276,14 +293,10 @@ impl ProtocolResponse for SqlReply {
     /// Returns whether a committed statement may have made uncounted writes. For example, the
     /// server does not count writes in a `WITH` clause.
     fn may_have_written(&self) -> bool {
-        let uncounted = self
-            .durable
-            .iter()
-            .filter(|statement| statement.row_count.is_none());
-        self.is_in_doubt
-            || uncounted
-                .into_iter()
-                .any(|statement| may_write(statement.sql.original()))
+        let is_uncounted_write = |statement: &Statement| {
+            statement.row_count.is_none() && may_write(statement.sql.original())
+        };
+        self.is_in_doubt || self.durable.iter().any(is_uncounted_write)
     }
 
     fn durable_statement(&self, index: usize) -> Option<&dyn DurableStatement> {

@@ -70,14 +70,11 @@ pub fn format_lines(
 fn format_messages(line: &Line) -> String {
     const MAX_NAMES: usize = 3;
     let names: Vec<&str> = line.messages.iter().map(MessageName::as_str).collect();
-    match names.len() {
-        0..=MAX_NAMES => names.join(","),
-        more => format!(
-            "{},+{}",
-            names[..MAX_NAMES - 1].join(","),
-            more - MAX_NAMES + 1
-        ),
+    if names.len() <= MAX_NAMES {
+        return names.join(",");
     }
+    let (shown, hidden) = names.split_at(MAX_NAMES - 1);
+    format!("{},+{}", shown.join(","), hidden.len())
 }
 
 fn format_seconds(at_us: u64) -> String {

@@ -5,8 +5,8 @@ use rehearsal_manifest::sample::is_sample;
 
 use crate::model::flow::Flow;
 
-/// Returns the kinds of message to test. A manifest with one kind has `None`, so that no output
-/// names it.
+/// Returns the kinds of message to test. Returns `[None]` if there is only one and it is not a sample, so
+/// that no output names it.
 pub(crate) fn kinds(manifest: &Manifest) -> Vec<Option<String>> {
     // A kind that crashes its process has no fault-free run.
     let kinds = manifest
@@ -35,8 +35,9 @@ pub(crate) fn job_of<'m>(manifest: &'m Manifest, kind: Option<&String>) -> Optio
 }
 
 /// Returns whether two kinds can run in one rehearsal. A sample needs its own rows.
-pub(crate) fn can_meet(one: Option<&String>, other: Option<&String>) -> bool {
-    one == other || !one.into_iter().chain(other).any(|kind| is_sample(kind))
+pub(crate) fn can_share_rehearsal(one: Option<&String>, other: Option<&String>) -> bool {
+    let has_sample = one.into_iter().chain(other).any(|kind| is_sample(kind));
+    one == other || !has_sample
 }
 
 /// Removes the flows of the kinds that differ from an earlier kind only in their content, and cause
@@ -48,7 +49,7 @@ pub(crate) fn merge_kinds(manifest: &Manifest, flows: &mut Vec<Flow>) -> Vec<Str
         };
         let kind = &manifest.messages.kinds[name];
         let only_sets_content = kind.submit.is_none() && kind.content.is_some();
-        // Without a name, equal calls could come from different jobs.
+        // Without a job's name, equal calls could come from different jobs.
         let is_named_sample = is_sample(name) && flow.jobs().next().is_some();
         only_sets_content || is_named_sample
     };

@@ -26,7 +26,7 @@ use crate::model::coverage::Coverage;
 use crate::model::error::ExploreError;
 use crate::model::flow::FlowCall;
 use crate::model::jobs::{JobCoverage, SkippedSample};
-use crate::model::kinds::{can_meet, job_of, kinds};
+use crate::model::kinds::{can_share_rehearsal, job_of, kinds};
 use crate::model::point::Load;
 use crate::model::trace::GeneratedNames;
 use crate::observe::control::Controls;
@@ -139,7 +139,7 @@ impl Baseline {
         let pairs = kinds
             .iter()
             .flat_map(|kind| kinds.iter().map(move |other| (kind, other)))
-            .filter(|(kind, other)| can_meet(kind.as_ref(), other.as_ref()));
+            .filter(|(kind, other)| can_share_rehearsal(kind.as_ref(), other.as_ref()));
         let races = pairs.map(|(kind, other)| {
             let load = Load {
                 kind: kind.clone(),
@@ -188,7 +188,9 @@ impl Baseline {
             let slowest = self
                 .workloads
                 .values()
-                .filter(|workload| can_meet(workload.load.kind.as_ref(), load.kind.as_ref()))
+                .filter(|workload| {
+                    can_share_rehearsal(workload.load.kind.as_ref(), load.kind.as_ref())
+                })
                 .max_by_key(|workload| workload.pace.longest_pause)
                 .expect("there is a workload");
             let runs = if let Some(runs) = self.known_race_runs(load) {

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::coverage::{Coverage, Gap, Obstacle};
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
-use crate::model::kinds::can_meet;
+use crate::model::kinds::can_share_rehearsal;
 use crate::model::point::{BadField, CrashPoint, Load, Phase, Site, TestCase, TestKey};
 use crate::model::request::Request;
 use crate::model::routine::Routine;
@@ -585,7 +585,7 @@ impl Planner<'_> {
         let mut tests = Vec::new();
         for other in flows
             .iter()
-            .filter(|other| can_meet(flow.kind.as_ref(), other.kind.as_ref()))
+            .filter(|other| can_share_rehearsal(flow.kind.as_ref(), other.kind.as_ref()))
         {
             let holds = points.clone().filter(|point| {
                 is_in_doubt(point)

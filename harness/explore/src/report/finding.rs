@@ -1,6 +1,10 @@
-//! Joins the windows that have one cause into *findings*: the things that a person fixes.
+//! Groups damage by its cause into *findings*: the things that a person fixes.
 //!
-//! The gate does not use these groups. It compares each kind of damage by itself, so that a known
+//! A *window* is a series of consecutive crash points at which one fault causes the same damage. For
+//! example, a kill anywhere between a charge and the next commit repeats that charge. An error at
+//! that commit has a window of its own, and both become one finding.
+//!
+//! `--check` does not use these groups. It compares each kind of damage by itself, so that a known
 //! one cannot hide a new one.
 
 use std::collections::BTreeSet;
@@ -59,6 +63,17 @@ enum Rank {
     Reason,
 }
 
+/// The place of a finding in the report. The fields are compared in this order, and the least comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Priority {
+    is_inconclusive: bool,
+    is_known_window: bool,
+    is_minor: bool,
+    owner: Owner,
+    rank: Rank,
+}
+
+/// A window that is, or will be, a part of a finding.
 struct Member<'a> {
     window: Window<'a>,
     diagnosis: Diagnosis<'a>,
@@ -69,18 +84,7 @@ struct Member<'a> {
 pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
     let flows = plan.flows.iter();
     let mut findings: Vec<_> = flows.flat_map(|flow| findings_of(flow, outcomes)).collect();
-    findings.sort_by_key(|(rank, finding)| {
-        let is_known_window = matches!(finding.owner, Owner::Library { .. });
-        let is_harmful =
-            *rank == Rank::External || matches!(finding.damage[0].kind, Mark::Lost | Mark::Stuck);
-        (
-            finding.is_inconclusive(),
-            is_known_window,
-            !is_harmful,
-            finding.owner.clone(),
-            *rank,
-        )
-    });
+    findings.sort_by_key(|(rank, finding)| finding.priority(*rank));
     let mut joined: Vec<Finding> = Vec::new();
     for (_, finding) in findings {
         match joined
@@ -120,7 +124,7 @@ fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
             }
         }
         let has_cause = |group: &&mut Vec<Member<'_>>| {
-            group.iter().any(|other| other.shares_cause(&member, flow))
+            group.iter().any(|earlier| earlier.explains(&member, flow))
         };
         match groups.iter_mut().find(has_cause) {
             Some(group) => group.push(member),
@@ -160,53 +164,72 @@ impl Rank {
 }
 
 impl Member<'_> {
-    fn shares_cause(&self, other: &Self, flow: &Flow) -> bool {
-        let one = &self.window;
-        let two = &other.window;
-        let is_inconclusive = |window: &Window<'_>| window.key.kind == Mark::Inconclusive;
-        if one.key.process != two.key.process || is_inconclusive(one) != is_inconclusive(two) {
+    /// Returns whether `later` has the cause of this member, which comes before it in a finding.
+    fn explains(&self, later: &Self, flow: &Flow) -> bool {
+        let is_comparable = self.window.key.process == later.window.key.process
+            && self.is_inconclusive() == later.is_inconclusive();
+        if !is_comparable {
             return false;
         }
         // The windows open together, so the same call has made all of this damage possible.
-        if std::ptr::eq(one.example(), two.example()) {
+        if std::ptr::eq(self.window.example(), later.window.example()) {
             return true;
         }
+        self.window.key == later.window.key
+            && self.advice_fits(later)
+            && self.is_at_calls_of(later, flow)
+    }
+
+    /// Returns whether the cause and the fix of this member are right for `later` too.
+    fn advice_fits(&self, later: &Self) -> bool {
         let shape = self.diagnosis.shape();
-        let other_shape = other.diagnosis.shape();
-        let is_library = |member: &Self| matches!(member.diagnosis.owner, Owner::Library { .. });
-        if one.key != two.key
-            || other_shape.is_some()
-                && (shape != other_shape || is_library(self) != is_library(other))
-        {
-            return false;
-        }
         // Neither a library's setting nor a retry saves a job that cannot succeed.
-        if two.trigger.fault.dooms_job()
-            && !one.trigger.fault.dooms_job()
-            && (is_library(self) || shape == Some(Shape::ErrorNotRetried))
-        {
+        let needs_success = self.is_known_window() || shape == Some(Shape::ErrorNotRetried);
+        if later.dooms_job() && !self.dooms_job() && needs_success {
             return false;
         }
-        match (&one.positions, &two.positions) {
+        match later.diagnosis.shape() {
+            None => true,
+            later_shape => {
+                shape == later_shape && self.is_known_window() == later.is_known_window()
+            }
+        }
+    }
+
+    /// Returns whether the faults of both members hit the same part of `flow`.
+    fn is_at_calls_of(&self, later: &Self, flow: &Flow) -> bool {
+        match (&self.window.positions, &later.window.positions) {
             // A job that cannot succeed loses its work for a reason of its own, unless a crash at
             // each of those calls would lose it too.
-            (Some(first), Some(second))
-                if one.trigger.fault.dooms_job() != two.trigger.fault.dooms_job() =>
-            {
-                first.contains(second.start()) && first.contains(second.end())
+            (Some(outer), Some(inner)) if self.dooms_job() != later.dooms_job() => {
+                outer.contains(inner.start()) && outer.contains(inner.end())
             }
             (Some(first), Some(second)) => {
+                let overlaps = first.start() <= second.end() && second.start() <= first.end();
                 // A loop has the same window once in each iteration.
                 let calls = |window: &Window<'_>| {
                     window
                         .bounds(flow)
                         .map(|bound| bound.map(|flow_call| &flow_call.call))
                 };
-                first.start() <= second.end() && second.start() <= first.end()
-                    || calls(one) == calls(two)
+                overlaps || calls(&self.window) == calls(&later.window)
             }
-            (first, second) => first.is_none() && second.is_none() && one.trigger == two.trigger,
+            // Neither fault is at a call of the flow, as with a restart before the workload.
+            (None, None) => self.window.trigger == later.window.trigger,
+            (Some(_), None) | (None, Some(_)) => false,
         }
+    }
+
+    fn is_inconclusive(&self) -> bool {
+        self.window.key.kind == Mark::Inconclusive
+    }
+
+    fn is_known_window(&self) -> bool {
+        matches!(self.diagnosis.owner, Owner::Library { .. })
+    }
+
+    fn dooms_job(&self) -> bool {
+        self.window.trigger.fault.dooms_job()
     }
 }
 
@@ -239,7 +262,8 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
     }
     // A repeat that could have been avoided makes the whole finding the application's.
     let is_avoidable = |member: &Member<'_>| {
-        member.diagnosis.owner == Owner::Application && member.rank < Rank::Library
+        let is_own_state = !matches!(member.rank, Rank::Library | Rank::Reason);
+        member.diagnosis.owner == Owner::Application && is_own_state
     };
     let owner = match &lead.diagnosis.owner {
         Owner::TradeOff { .. } if group.iter().any(is_avoidable) => Owner::Application,
@@ -269,6 +293,18 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
 }
 
 impl Finding {
+    /// `rank` is that of the leading damage.
+    fn priority(&self, rank: Rank) -> Priority {
+        let is_unfinished = matches!(self.damage[0].kind, Mark::Lost | Mark::Stuck);
+        Priority {
+            is_inconclusive: self.is_inconclusive(),
+            is_known_window: matches!(self.owner, Owner::Library { .. }),
+            is_minor: rank != Rank::External && !is_unfinished,
+            owner: self.owner.clone(),
+            rank,
+        }
+    }
+
     /// Returns whether `other` is this bug again, seen from another actor or kind of message. A race
     /// shows whichever side is held, and a library's window is open for every kind.
     fn is_same_bug(&self, other: &Self) -> bool {
@@ -287,6 +323,7 @@ impl Finding {
             .damage
             .iter()
             .any(|key| !key.is_reason() && is_shared(key));
+        // The kinds of the two messages of a race. `against` is set only if they differ.
         let pair = |test: &TestCase| {
             BTreeSet::from([
                 test.kind.clone(),

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use rehearsal_core::sql::MySqlDialect;
 
 use crate::client::{Client, QueryError, quote_name, texts};
+use crate::response::Outcome;
 
 /// Selects the kind, name and engine of each object in the database `?`, in the order in which
 /// they can be created.
@@ -69,17 +70,22 @@ pub(super) async fn list(client: &mut Client, database: &str) -> Result<Vec<Obje
         let _ = write!(sql, "show create {kind} {sql_name};");
     }
     // The last statement keeps the query from being empty.
-    for (object, outcome) in objects.iter_mut().zip(client.query(&(sql + "do 0")).await?) {
-        let is_definition =
-            |name: &str| name.starts_with("Create ") || name == "SQL Original Statement";
-        let values = outcome.columns.iter().zip(texts(&outcome).flatten());
-        object.definition.extend(
-            values
-                .filter(|(column, _)| is_definition(&column.name_str()))
-                .map(|cell| cell.1),
-        );
+    let outcomes = client.query(&(sql + "do 0")).await?;
+    for (object, outcome) in objects.iter_mut().zip(&outcomes) {
+        object.definition = definition_in(outcome);
     }
     Ok(objects)
+}
+
+/// Returns the statement in a result of `show create`. Its column depends on the kind of object.
+fn definition_in(outcome: &Outcome) -> String {
+    let is_definition =
+        |name: &str| name.starts_with("Create ") || name == "SQL Original Statement";
+    let cells = outcome.columns.iter().zip(texts(outcome).flatten());
+    cells
+        .filter(|(column, _)| is_definition(&column.name_str()))
+        .map(|(_, text)| text)
+        .collect()
 }
 
 /// Copies all objects and rows. `client` must be connected to `from`, and is then connected to `to`.
@@ -108,6 +114,7 @@ pub(super) async fn copy(client: &mut Client, from: &str, to: &str) -> Result<()
                 let described = client
                     .query(&format!("show columns from {}", object.sql_name))
                     .await?;
+                // The space leaves out `DEFAULT_GENERATED`, which is an ordinary column with a default.
                 let is_computed = |row: &Vec<String>| {
                     row.last().is_some_and(|extra| extra.contains(" GENERATED"))
                 };
@@ -128,7 +135,8 @@ pub(super) async fn copy(client: &mut Client, from: &str, to: &str) -> Result<()
                     .await?;
             }
         }
-        if let Some(error) = error.filter(|_| waiting.len() == count) {
+        let is_stuck = waiting.len() == count;
+        if is_stuck && let Some(error) = error {
             return Err(error);
         }
     }

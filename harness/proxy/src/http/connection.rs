@@ -51,6 +51,7 @@ pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, diale
         );
     }
     tokio::join!(upstream.close(), client.close(end.close));
+    // A reset can also arrive during the close, and then explains it better than `closing` does.
     if reset.is_cancelled() {
         return end.reason;
     }

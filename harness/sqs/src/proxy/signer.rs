@@ -38,9 +38,14 @@ impl Signer {
         registry: &Registry,
     ) -> Result<Option<Arc<Self>>, &'static str> {
         let tls = &dependency.tls;
-        let region = tls.verification.as_ref().and(tls.region.as_deref());
-        let signer = region.map(|region| Self::new(region, registry.environment()).map(Arc::new));
-        signer.transpose()
+        // Only a real endpoint checks signatures, and it is always reached over TLS.
+        let has_tls = tls.verification.is_some();
+        match &tls.region {
+            Some(region) if has_tls => {
+                Ok(Some(Arc::new(Self::new(region, registry.environment())?)))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Reads the credentials from the harness's environment. If a credential is missing, the error
