@@ -274,7 +274,10 @@ impl<'a, 'w> Suspects<'a, 'w> {
             return None;
         }
         match self.window.difference() {
-            Some(difference) if !self.is_loss() => self.cause_of_wrong_value(difference),
+            Some(difference) if !self.is_loss() => match self.cause_of_wrong_value(difference) {
+                None if self.is_left_unwritten(difference) => self.cause_of_loss(),
+                cause => cause,
+            },
             _ => self.cause_of_loss(),
         }
     }
@@ -287,6 +290,17 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .is_some_and(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge);
         self.window.key.kind == Mark::Lost
             || (has_not_begun && self.window.example().mark == Mark::Lost)
+    }
+
+    /// Returns whether a job sets the value of `difference` last, and has not made that call. The
+    /// value, such as the status `pending`, is then wrong only because the job is lost.
+    fn is_left_unwritten(&self, difference: &Difference) -> bool {
+        let calls = self.flow.calls.iter();
+        let from_jobs = calls.skip_while(|call| !call.kind.is_delivery());
+        let last_write = from_jobs
+            .filter(|call| call.kind == CallKind::Write && call.writes(difference))
+            .last();
+        last_write.is_some_and(|write| !has_call(&self.window.example().sequence, write))
     }
 
     fn cause_of_race(&self) -> Option<Cause<'a>> {
@@ -549,12 +563,16 @@ impl<'a, 'w> Suspects<'a, 'w> {
     /// Returns whether the example has `call` after its fault.
     fn occurs_after_fault(&self, call: &FlowCall) -> bool {
         let events = self.window.example().sequence.iter();
-        let mut later = events.skip_while(|event| !matches!(event, Event::Fault { .. }));
-        later.any(|event| {
-            matches!(event, Event::Call { by, call: made, .. }
-                if by.role == call.process && call.call.covers(made))
-        })
+        let later = events.skip_while(|event| !matches!(event, Event::Fault { .. }));
+        has_call(later, call)
     }
+}
+
+fn has_call<'e>(events: impl IntoIterator<Item = &'e Event>, call: &FlowCall) -> bool {
+    events.into_iter().any(|event| {
+        matches!(event, Event::Call { by, call: made, .. }
+            if by.role == call.process && call.call.covers(made))
+    })
 }
 
 /// Takes a string that has neither its initial nor its expected value for a status such as `sending`.
@@ -640,6 +658,34 @@ mod tests {
                 format!("{expected} (application)")
             );
         }
+    }
+
+    #[test]
+    fn a_status_that_its_job_never_set_is_lost_work() {
+        let pending = |at, later| {
+            let mut outcome = then_calls(failed(after(Kill, at), &[]), later);
+            outcome.mark = Mark::WrongState;
+            outcome.differences.push(status("a", "pending"));
+            diagnose(&flow("insert a, send, take, update a"), outcome)
+        };
+        assert_eq!(
+            pending("take", ""),
+            "acknowledged-too-early take (application)"
+        );
+        assert_eq!(pending("take", "update a"), " (application)");
+
+        let mut shop = flow("insert a, send, take, update a");
+        shop.servers.insert("worker".into());
+        for call in &mut shop.calls[2..] {
+            call.process = "mailer".into();
+        }
+        let mut unsent = then_calls(failed(after(Kill, "insert a"), &[]), "");
+        unsent.mark = Mark::WrongState;
+        unsent.differences.push(status("a", "pending"));
+        assert_eq!(
+            diagnose(&shop, unsent),
+            "commit-without-enqueue insert a (application)"
+        );
     }
 
     #[test]
