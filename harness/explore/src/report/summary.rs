@@ -472,7 +472,8 @@ impl Summary<'_> {
             let time = rehearsal_core::duration::describe(time);
             facts.push((
                 "slowest recovery",
-                format!("survived, after {time} ({test})"),
+                // A timer that comes due during a leap fires late, so the time is an upper bound.
+                format!("within {time} ({test})"),
             ));
         }
         facts

@@ -10,5 +10,5 @@ if [ $# = 3 ]; then
     launcher=(unshare --mount sh -c 'mount -t tmpfs -o noexec tmpfs "$TMPDIR" && exec "$@"' sh)
 fi
 "${launcher[@]}" "$REHEARSE" explore --fault rejected | tee out.txt
-grep -q 'survived, after 10 min' out.txt
+grep -q 'recovery: within 10 min' out.txt
 while read -r directory; do test ! -e "$directory"; done < libraries.txt
