@@ -325,8 +325,8 @@ mod tests {
         let (sender, receiver) = channel();
         let receiving = on_new_thread(async move || receiver.recv_timeout(TICK * 600));
         let sending = on_new_thread(async move || sender.send(7));
-        let (received, _) = block_on(async { tokio::join!(receiving, sending) }).unwrap();
-        assert_eq!(received.unwrap(), Ok(7));
+        let (result, _) = block_on(async { tokio::join!(receiving, sending) }).unwrap();
+        assert_eq!(result.unwrap(), Ok(7));
     }
 
     #[test]

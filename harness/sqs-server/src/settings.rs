@@ -157,7 +157,7 @@ impl Settings {
             "MessageRetentionPeriod" => self.retention = number(name, value, 60..=1_209_600)?,
             "ReceiveMessageWaitTimeSeconds" => self.wait = number(name, value, 0..=20)?,
             "VisibilityTimeout" => {
-                self.visibility = number(name, value, 0..=MAX_VISIBILITY_SECONDS)?
+                self.visibility = number(name, value, 0..=MAX_VISIBILITY_SECONDS)?;
             }
             "KmsDataKeyReusePeriodSeconds" => self.kms_reuse = number(name, value, 60..=86_400)?,
             "KmsMasterKeyId" => self.kms_key = non_empty(value),

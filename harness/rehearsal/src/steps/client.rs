@@ -88,6 +88,12 @@ pub(super) fn submissions() -> Vec<Step> {
                 }
                 Ok(())
             }),
+    ]
+}
+
+/// The steps that use an idempotency key more than once.
+pub(super) fn repeats() -> Vec<Step> {
+    vec![
         StepDefinition::when("the client submits {messages} again")
             .alias("{messages} is/are submitted again")
             .with_synonyms("retries repeats resubmits request same")

@@ -10,7 +10,7 @@ use super::{ScenarioWorld, Step, StepResult};
 /// The common prefix of the steps that declare a message by putting it on a queue.
 pub(super) const ENQUEUE_PREFIX: &str = "{message} is put on the queue";
 
-pub(super) fn definitions() -> Vec<Step> {
+pub(super) fn new_messages() -> Vec<Step> {
     vec![
         StepDefinition::when(format!("{ENQUEUE_PREFIX} {{queue}} with this body"))
             .submission()
@@ -85,6 +85,12 @@ pub(super) fn definitions() -> Vec<Step> {
                 put(world, message, queue, body).await
             },
         ),
+    ]
+}
+
+/// The steps that send a message which has been in a queue before.
+pub(super) fn resends() -> Vec<Step> {
+    vec![
         StepDefinition::when("a duplicate of {message} is put on the queue {queue}")
             .fault()
             .also(StepKind::Given)

@@ -126,6 +126,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
     const ORDER: &str = "order of events";
     let groups = [
         ("settings", setting::values(manifest)),
+        ("settings", setting::processes(manifest)),
         ("messages", message::definitions()),
         ("faults", faults(fault::effects(manifest))),
         ("faults", faults(fault::holds(manifest))),
@@ -140,8 +141,10 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("consumption", consumption::in_flight()),
         ("client", client::faults(manifest)),
         ("client", client::submissions()),
+        ("client", client::repeats()),
         ("client", client::responses()),
-        ("direct queue access", enqueue::definitions()),
+        ("direct queue access", enqueue::new_messages()),
+        ("direct queue access", enqueue::resends()),
         ("processes", process::control()),
         ("processes", process::crashes()),
         ("processes", faults(partition::definitions())),

@@ -63,6 +63,11 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
                     )
                 },
             ),
+    ]
+}
+
+pub(super) fn processes(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
         StepDefinition::given("the variable {word} of the {process} is {string}")
             .with_synonyms("environment env one instance only different")
             .doc(
