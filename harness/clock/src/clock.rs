@@ -421,7 +421,7 @@ impl Skipping<'_> {
         self.refreshed_until = Some(self.reached + Duration::from_nanos(1));
         // Leftover entries keep their count. Otherwise each step would try to wake them again.
         self.wakes.retain(|_, count| *count >= MAX_WAKES);
-        // A step wakes no thread, so the look before it still holds, which saves a third of all looks.
+        // A step wakes no thread, so the look before it still holds, and need not be repeated.
         // But a timer of the harness goes first, and can give a process work.
         if !self.clock.timers.is_any_due(self.clock.now()) {
             self.wake_overdue();
