@@ -28,7 +28,6 @@ mod settings;
 mod state;
 mod template;
 mod template_database;
-mod verifier;
 
 pub use connection_log::LoggedConnection;
 pub(crate) use databases::PgProvider;

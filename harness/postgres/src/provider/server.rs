@@ -25,7 +25,6 @@ use super::error::DatabaseError;
 use super::installation::{Installation, Version};
 use super::search::Search;
 use super::template::{self, PASSWORD_FILE, USER};
-use super::verifier::quick_verifier;
 
 /// The server's name in logs and errors.
 const NAME: &str = "postgres";
@@ -384,8 +383,8 @@ impl Launcher {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
         let options = self.connect_options(port);
-        let verifier = quick_verifier(&password, uuid::Uuid::new_v4().as_bytes());
-        let statement = format!("ALTER ROLE {USER} PASSWORD '{verifier}'");
+        // Fewer SCRAM iterations than the default would make logins cheaper, but JDBC rejects them.
+        let statement = format!("ALTER ROLE {USER} PASSWORD '{password}'");
         let altered = async {
             let mut connection = PgConnection::connect_with(&options).await?;
             connection.execute(sqlx::AssertSqlSafe(statement)).await?;
