@@ -10,6 +10,11 @@ from kit import check, expect, expect_equal, timed
 
 DEFAULT_FIELDS = {"MessageId", "ReceiptHandle", "MD5OfBody", "Body"}
 
+# The longest wait that SQS allows, in seconds. A poll that ends in half of it was woken up, however
+# busy the machine is.
+MAX_WAIT = 20
+EARLY = MAX_WAIT / 2
+
 
 @check("receiving", core=True)
 def respects_max_messages(k):
@@ -66,9 +71,9 @@ def long_poll_returns_on_send(k):
     """A long poll returns when a message is sent."""
     url = k.queue()
     k.run_later(0.5, lambda: k.send(url, "late"))
-    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=10))
+    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=MAX_WAIT))
     expect_equal([m["Body"] for m in got], ["late"], "bodies")
-    expect(0.3 < elapsed < 2, f"the receive took {elapsed:.1f} s")
+    expect(0.3 < elapsed < EARLY, f"the receive took {elapsed:.1f} s")
 
 
 @check("long polls", core=True)
@@ -85,9 +90,9 @@ def long_poll_returns_after_delay(k):
     """A long poll returns when a delayed message becomes visible."""
     url = k.queue()
     k.send(url, DelaySeconds=1)
-    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=10))
+    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=MAX_WAIT))
     expect_equal(len(got), 1, "messages")
-    expect(elapsed < 3, f"the receive took {elapsed:.1f} s")
+    expect(elapsed < EARLY, f"the receive took {elapsed:.1f} s")
 
 
 @check("long polls", core=True)
@@ -96,9 +101,9 @@ def long_poll_returns_after_visibility_timeout(k):
     url = k.queue()
     k.send(url)
     k.receive_one(url, VisibilityTimeout=1)
-    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=10))
+    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=MAX_WAIT))
     expect_equal(len(got), 1, "messages")
-    expect(elapsed < 3, f"the receive took {elapsed:.1f} s")
+    expect(elapsed < EARLY, f"the receive took {elapsed:.1f} s")
 
 
 @check("long polls")
@@ -113,9 +118,9 @@ def long_poll_returns_on_release(k):
             QueueUrl=url, ReceiptHandle=handle, VisibilityTimeout=0
         ),
     )
-    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=10))
+    got, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=MAX_WAIT))
     expect_equal(len(got), 1, "messages")
-    expect(elapsed < 3, f"the receive took {elapsed:.1f} s")
+    expect(elapsed < EARLY, f"the receive took {elapsed:.1f} s")
 
 
 @check("long polls")
@@ -124,8 +129,9 @@ def queue_wait_time(k):
     url = k.queue(ReceiveMessageWaitTimeSeconds=1)
     _, elapsed = timed(lambda: k.receive(url))
     expect(elapsed > 0.95, f"the receive took {elapsed:.1f} s")
+    url = k.queue(ReceiveMessageWaitTimeSeconds=MAX_WAIT)
     _, elapsed = timed(lambda: k.receive(url, WaitTimeSeconds=0))
-    expect(elapsed < 0.9, f"the receive took {elapsed:.1f} s")
+    expect(elapsed < EARLY, f"the receive took {elapsed:.1f} s")
 
 
 @check("long polls", core=True)
@@ -154,7 +160,7 @@ def send_wakes_one_long_poll(k):
     url = k.queue()
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         polls = [
-            pool.submit(k.receive, url, WaitTimeSeconds=2, MaxNumberOfMessages=1) for _ in range(4)
+            pool.submit(k.receive, url, WaitTimeSeconds=MAX_WAIT, MaxNumberOfMessages=1) for _ in range(4)
         ]
         time.sleep(0.3)
         sent = {k.send(url, str(n))["MessageId"] for n in range(4)}
