@@ -72,6 +72,15 @@ pub(super) struct Database {
 }
 
 impl Database {
+    /// Keeps the `query` that has moved sequences from counting as a use of them, which is compared.
+    async fn discount_move(&self, query: String) -> Result<(), QueryFailure> {
+        let reset = self.state.reset_counters().await;
+        reset.map_err(|error| QueryFailure {
+            query,
+            reason: describe_error(&error),
+        })
+    }
+
     /// Creates the rehearsal's database by copying the template database.
     pub(super) async fn from_template(
         template: TemplateDatabase,
@@ -332,16 +341,14 @@ impl SqlDatabase for Database {
             let Some((amount, moved)) = self.advanced.get() else {
                 return Ok(());
             };
-            // The use of a sequence without a column is compared, and a move would count as a use.
-            let condition = format!(
-                "name::oid <> all('{{{}}}'::oid[]) and exists (select from pg_depend \
-                 where classid = 'pg_class'::regclass and objid = name and deptype in ('a', 'i'))",
-                moved.join(",")
-            );
-            let query = ADVANCE_SEQUENCES_SQL.replace("{condition}", &condition);
-            self.query_strings(query, Some(&(amount + SHIFT).to_string()))
-                .await
-                .map(drop)
+            let is_new = format!("name::oid <> all('{{{}}}'::oid[])", moved.join(","));
+            let query = ADVANCE_SEQUENCES_SQL.replace("{condition}", &is_new);
+            let amount = (amount + SHIFT).to_string();
+            let new = self.query_strings(query.clone(), Some(&amount)).await?;
+            if new.is_empty() {
+                return Ok(());
+            }
+            self.discount_move(query).await
         })
     }
 
@@ -352,11 +359,7 @@ impl SqlDatabase for Database {
                 .query_strings(query.clone(), Some(&amount.to_string()))
                 .await?;
             self.advanced.get_or_init(|| (amount, moved));
-            let reset = self.state.reset_counters().await;
-            reset.map_err(|error| QueryFailure {
-                query,
-                reason: describe_error(&error),
-            })
+            self.discount_move(query).await
         })
     }
 }

@@ -482,7 +482,7 @@ pub(super) struct StateReader {
     /// cancelled snapshot closes its connection and holds no locks.
     session: Mutex<Option<Session>>,
     /// The counters after the harness has advanced the sequences.
-    advanced: OnceLock<Counters>,
+    advanced: Mutex<Option<Arc<Counters>>>,
     /// Replaces `baseline` once the rows of a sample have been loaded.
     own_baseline: OnceLock<Baseline>,
 }
@@ -493,7 +493,7 @@ impl StateReader {
             options,
             baseline,
             session: Mutex::default(),
-            advanced: OnceLock::new(),
+            advanced: Mutex::default(),
             own_baseline: OnceLock::new(),
         }
     }
@@ -515,11 +515,14 @@ impl StateReader {
     /// Makes later snapshots count the use of sequences from their current values.
     pub(super) async fn reset_counters(&self) -> sqlx::Result<()> {
         let mut session = self.take_session().await?;
-        let _ = self
-            .advanced
-            .set(Counters::read(&mut session.connection).await?);
+        let counters = Counters::read(&mut session.connection).await?;
+        *self.advanced() = Some(Arc::new(counters));
         *self.session() = Some(session);
         Ok(())
+    }
+
+    fn advanced(&self) -> MutexGuard<'_, Option<Arc<Counters>>> {
+        self.advanced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn baseline(&self) -> &Baseline {
@@ -551,7 +554,8 @@ impl StateReader {
     async fn try_read(&self) -> sqlx::Result<Vec<Store>> {
         let baseline = self.baseline();
         let mut session = self.take_session().await?;
-        let start = self.advanced.get().unwrap_or(&baseline.counters);
+        let advanced = self.advanced().clone();
+        let start = advanced.as_deref().unwrap_or(&baseline.counters);
         let stores = session.snapshot(baseline, start).await?;
         *self.session() = Some(session);
         Ok(stores)
