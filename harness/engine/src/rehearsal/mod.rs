@@ -243,8 +243,7 @@ impl Rehearsal {
             Arc::clone(environment.driver()),
             directory.join("processes"),
             info.real_time,
-            plan.cloned_overrides(),
-            plan.snapshot_choice(),
+            plan,
         );
         let injector: Arc<dyn Injector> = Arc::new(processes.clone());
         coordinator.set_injector(&injector);

@@ -48,6 +48,7 @@ use self::slot::{ProcessHandle, Slot, SlotState};
 use super::coordinator::{Coordinator, Injector as _};
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
+use super::plan::Plan;
 use super::process_error::ProcessError;
 use super::snapshot_choice::SnapshotChoice;
 use super::tracking::lifecycles::Lifecycle;
@@ -63,9 +64,22 @@ struct ProcessesInner {
     driver: Arc<dyn Driver>,
     logs: PathBuf,
     real_time: bool,
+    /// Whether the rehearsal is a scenario, whose steps have a time limit.
+    has_steps: bool,
     overrides: Overrides,
     snapshots: Option<SnapshotChoice>,
     slots: Mutex<BTreeMap<(RoleName, u32), Arc<Slot>>>,
+}
+
+/// Returns how long a busy process may take to become ready. `step` is the time limit of the
+/// scenario step that starts it, if there is one.
+fn max_ready_wait(ready_within: Duration, step: Option<Duration>) -> Duration {
+    let extended = readiness::max_timeout(ready_within);
+    match step {
+        // Give up before the step does, because this error shows the process's output.
+        Some(step) => extended.min(step.mul_f64(0.9)).max(ready_within),
+        None => extended,
+    }
 }
 
 impl Processes {
@@ -81,8 +95,7 @@ impl Processes {
         driver: Arc<dyn Driver>,
         logs: PathBuf,
         real_time: bool,
-        overrides: Overrides,
-        snapshots: Option<SnapshotChoice>,
+        plan: &Plan,
     ) -> Self {
         let slots = Mutex::default();
         Self(Arc::new(ProcessesInner {
@@ -91,8 +104,9 @@ impl Processes {
             driver,
             logs,
             real_time,
-            overrides,
-            snapshots,
+            has_steps: !plan.is_surveyed(),
+            overrides: plan.cloned_overrides(),
+            snapshots: plan.snapshot_choice(),
             slots,
         }))
     }
@@ -623,10 +637,8 @@ impl Processes {
             ..
         } = &running.current;
         let timeout = process.ready_within;
-        // The first start happens during a scenario step, so stop waiting before that step times
-        // out.
-        let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
-        let max_wait = readiness::max_timeout(timeout).min(step).max(timeout);
+        let step = self.0.coordinator.manifest().limits.step;
+        let max_wait = max_ready_wait(timeout, self.0.has_steps.then_some(step));
         let condition = self.ready_condition(process, running);
         let obstacle = self.0.dependencies.redirects.wait_for_obstacle(&slot.role);
         let ready =
@@ -1090,4 +1102,17 @@ fn log_path(child: &Child) -> String {
     paths
         .next()
         .map_or_else(String::new, |path| path.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_step_keeps_a_busy_process_from_its_whole_extension() {
+        let seconds = Duration::from_secs;
+        assert_eq!(max_ready_wait(seconds(60), None), seconds(240));
+        assert_eq!(max_ready_wait(seconds(60), Some(seconds(30))), seconds(60));
+        assert_eq!(max_ready_wait(seconds(15), Some(seconds(30))), seconds(27));
+    }
 }

@@ -17,6 +17,7 @@ use rehearsal_engine::rehearsal::{
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
+use rehearsal_process::readiness::max_timeout;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
 use super::late_work::LateWork;
@@ -27,7 +28,7 @@ use super::{addresses, edits, explorable, presets, queues, tables, tracebacks};
 const MAX_ROUNDS: u32 = 16;
 /// One round shows the library, one its consumers, and one checks the result.
 const USUAL_ROUNDS: u32 = 3;
-/// How long to wait for a process that keeps the CPU busy.
+/// How long to wait for a worker that keeps the CPU busy after a submission.
 const MAX_BUSY: Duration = Duration::from_secs(20);
 /// Most libraries poll a table every one to five seconds, and `MediaWiki` every fifteen. A longer wait
 /// would slow each round in which no worker has anything to do.
@@ -564,7 +565,9 @@ async fn record_run(
     let is_unknown = processes.any(|process| !process.listens && process.consumes.is_empty())
         && manifest.background.is_empty();
     let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
-    rehearsal.wait_until_quiet(limit).await;
+    if is_unknown {
+        rehearsal.wait_until_quiet(max_start(manifest)).await;
+    }
     let last_call_before_work = rehearsal
         .answered_calls(0)
         .iter()
@@ -606,6 +609,16 @@ async fn record_run(
         problems,
         is_explorable,
     })
+}
+
+/// Returns how long to wait for the start of a worker that has no readiness check yet. It gets as long
+/// as it will once it has one, because a JVM on a busy machine can need minutes.
+fn max_start(manifest: &Manifest) -> Duration {
+    let timeouts = manifest
+        .processes
+        .values()
+        .map(|process| process.ready_within);
+    max_timeout(timeouts.max().unwrap_or_default())
 }
 
 /// The reason why the messages of a rehearsal were not processed.

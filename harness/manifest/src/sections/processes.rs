@@ -162,7 +162,8 @@ keys! {
     }
     /// The timeout for becoming ready. The timeout is extended while the process is busy. A process
     /// is busy if it writes output, or if it is running or runnable at least 10% of the time. The
-    /// extended timeout is at most four times this value, and at most 90% of `limits.step`.
+    /// extended timeout is at most four times this value. In a scenario, it is also at most 90% of
+    /// `limits.step`.
     READY_WITHIN("ready_within") { shape: Duration, default: Literal("15s"), example: "30s" }
     /// The time to wait after SIGTERM before the process is killed.
     STOP_WITHIN("stop_within") { shape: Duration, default: Literal("10s"), example: "3s" }
