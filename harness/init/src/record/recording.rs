@@ -591,6 +591,10 @@ async fn record_run(
     let mut problems: Vec<String> = findings.map(ToString::to_string).collect();
     let violations = check.violations.iter();
     problems.extend(violations.map(|violation| format!("{}: {}", violation.rule, violation.text)));
+    // Without a message, the checker can only report what follows from that.
+    if is_rejected {
+        problems.clear();
+    }
     // The checker's findings mostly follow from this problem.
     problems.splice(
         ..0,
