@@ -3,6 +3,7 @@
 //! A process polls such a table and changes its rows, and each message inserts a row. The condition
 //! of the poll says which rows are waiting.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
@@ -37,6 +38,7 @@ static DUE: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r#"(?i)^("?\w+"?) ?<=? ?(now\(\)|\w*_timestamp(\(\))?|'[^']*'|\$\d+)(::[\w ]+)?$"#)
 });
 static COLUMN: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(?i)^("?\w+"?) ?(=|in\b|is null)"#));
+static EQUATION: LazyLock<Regex> = LazyLock::new(|| pattern(r#"^("?\w+"?) ?= ?('[^']*'|\w+)$"#));
 static KEY: LazyLock<Regex> =
     LazyLock::new(|| pattern(r#"(?i)\b(?:where|and) \(?("?\w+"?) ?(=|in\b)"#));
 
@@ -48,7 +50,10 @@ pub(super) fn add(
     messages: usize,
 ) -> Vec<String> {
     // Beside a real queue, such a table is an outbox, and its relay must not get a second instance.
-    let Some(run) = runs.first().filter(|_| manifest.queues().next().is_none()) else {
+    if manifest.queues().next().is_some() {
+        return Vec::new();
+    }
+    let Some(run) = runs.first() else {
         return Vec::new();
     };
     for dependency in manifest.dependencies.keys() {
@@ -65,39 +70,51 @@ pub(super) fn add(
             }
         }
         let all: Vec<&Statement> = statements.values().flatten().copied().collect();
-        for (role, own) in statements
+        let candidates = statements
             .iter()
             .filter(|(role, _)| manifest.processes.contains_key(**role))
-        {
-            let Some((name, keys)) = find_queue(own, &all, messages) else {
-                continue;
-            };
-            let Some(queue) = queues::insert(editor, dependency, &name, &keys) else {
-                continue;
-            };
-            let mut added = vec![queue];
-            let value = format!("{dependency}/{name}");
-            if editor
-                .insert(
-                    &["processes", role.as_str()],
-                    "consumes",
-                    &NewValue::Line(value.clone()),
-                    &[],
-                )
-                .is_ok()
-            {
-                added.push(format!("processes.{role}.consumes: {value}"));
-            }
-            return added;
+            .filter_map(|(role, own)| Some((role, find_queue(own, &all, messages)?)));
+        let Some((role, table)) = candidates.min_by_key(|(_, table)| Reverse(table.evidence))
+        else {
+            continue;
+        };
+        let Some(queue) = queues::insert(editor, dependency, &table.name, &table.keys) else {
+            continue;
+        };
+        let mut added = vec![queue];
+        let value = format!("{dependency}/{}", table.name);
+        let process = ["processes", role.as_str()];
+        let consumes = NewValue::Line(value.clone());
+        if editor.insert(&process, "consumes", &consumes, &[]).is_ok() {
+            added.push(format!("processes.{role}.consumes: {value}"));
         }
+        return added;
     }
     Vec::new()
 }
 
-/// Returns the name and the keys of the queue that the statements in `own` consume.
-fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option<(String, String)> {
-    let inserts = writes_by_table(all, true);
-    let changes = writes_by_table(own, false);
+/// A table that may be a queue.
+struct Candidate {
+    name: String,
+    /// The queue's keys, as a YAML mapping.
+    keys: String,
+    evidence: Evidence,
+}
+
+/// The signs of a poll, strongest first. An ORM also repeats the lookups of a request, so a repeated
+/// statement alone says little.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Evidence {
+    /// Whether a write undoes the poll's condition. A worker may first ask whether there is any work.
+    is_claim: bool,
+    locks_rows: bool,
+    repeats: usize,
+}
+
+/// Returns the queue that the statements in `own` most likely consume.
+fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option<Candidate> {
+    let inserts = writes_by_table(all, WriteKind::Insert);
+    let changes = writes_by_table(own, WriteKind::Change);
     // A worker repeats a poll thousands of times, so each distinct statement is examined once.
     let mut distinct: IndexMap<_, Vec<&Statement>> = IndexMap::new();
     for statement in own {
@@ -150,23 +167,45 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
             },
         ));
         let claimed = in_flight(&waiting, changes);
-        let is_claim = claimed.is_some();
+        let evidence = Evidence {
+            is_claim: claimed.is_some(),
+            locks_rows: sql.to_lowercase().contains(" for update"),
+            repeats: polls.len(),
+        };
         keys.extend(claimed.map(|condition| ("in_flight", condition)));
         keys.extend(due.map(|due| ("due", due)));
         let keys: Vec<String> = keys
             .iter()
             .map(|(key, value)| format!("{key}: {}", yaml_string(value)))
             .collect();
-        let name = manifest_name(&plain_name(table));
-        Some((is_claim, (name, format!("{{ {} }}", keys.join(", ")))))
+        Some(Candidate {
+            name: manifest_name(&plain_name(table)),
+            keys: format!("{{ {} }}", keys.join(", ")),
+            evidence,
+        })
     });
-    // A worker may first ask whether there is any work. The poll that its claim undoes says more.
-    let best = queues.min_by_key(|(is_claim, _)| !is_claim);
-    best.map(|(_, queue)| queue)
+    queues.min_by_key(|queue| Reverse(queue.evidence))
 }
 
-/// Returns the SQL of the inserts, or else of the updates and deletes, by the plain name of their table.
-fn writes_by_table(statements: &[&Statement], is_insert: bool) -> BTreeMap<String, Vec<String>> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WriteKind {
+    Insert,
+    /// An update or a delete.
+    Change,
+}
+
+impl WriteKind {
+    fn of(verb: &str) -> Self {
+        if verb.eq_ignore_ascii_case("insert into") {
+            Self::Insert
+        } else {
+            Self::Change
+        }
+    }
+}
+
+/// Returns the SQL of the writes of this kind, by the plain name of their table.
+fn writes_by_table(statements: &[&Statement], kind: WriteKind) -> BTreeMap<String, Vec<String>> {
     let mut writes: BTreeMap<String, Vec<String>> = BTreeMap::new();
     // Searching is slow, and most statements are repeats.
     let mut known: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
@@ -175,7 +214,7 @@ fn writes_by_table(statements: &[&Statement], is_insert: bool) -> BTreeMap<Strin
             let sql = with_values(statement);
             let found = WRITE
                 .captures_iter(&sql)
-                .filter(|write| write[1].eq_ignore_ascii_case("insert into") == is_insert);
+                .filter(|write| WriteKind::of(&write[1]) == kind);
             found.map(|write| plain_name(&write[2])).collect()
         });
         for table in &*tables {
@@ -190,11 +229,16 @@ fn writes_by_table(statements: &[&Statement], is_insert: bool) -> BTreeMap<Strin
 
 /// Returns whether `term` only chooses one kind of job, for a worker that polls once for each kind.
 fn selects_kind(term: &str, polls: &[String], changes: &[String]) -> bool {
-    COLUMN.captures(term).is_some_and(|found| {
-        let assignment = assignment(&found[1]);
-        !polls.iter().all(|poll| poll.contains(term))
-            && !changes.iter().any(|change| assignment.is_match(change))
-    })
+    let Some(found) = COLUMN.captures(term) else {
+        return false;
+    };
+    let assignment = assignment(&found[1]);
+    // An ORM may write the kind back unchanged. Only a state gets a value that no poll asks for.
+    let is_state = changes
+        .iter()
+        .filter_map(|change| assignment.captures(change))
+        .any(|assigned| !polls.iter().any(|poll| poll.contains(&assigned[1])));
+    !is_state && !polls.iter().all(|poll| poll.contains(term))
 }
 
 /// Returns a pattern that captures the value to which an `update` sets `column`.
@@ -320,7 +364,7 @@ fn split_condition(condition: &str) -> (Vec<String>, Option<String>) {
         .find(|alternative| !TIME.is_match(alternative))
         .unwrap_or(&alternatives[0]);
     if alternatives.len() > 1 && !TIME.is_match(condition) {
-        return (vec![format!("({})", alternatives.join(" or "))], None);
+        return (vec![any_of(&alternatives)], None);
     }
     let terms = split(usual, "and");
     for term in terms.iter().filter(|term| !term.is_empty()) {
@@ -328,13 +372,31 @@ fn split_condition(condition: &str) -> (Vec<String>, Option<String>) {
             let inner = split_condition(term);
             waiting.extend(inner.0);
             due = due.or(inner.1);
-        } else if let Some(found) = DUE.captures(term).filter(|_| TIME.is_match(term)) {
+        } else if let Some(found) = DUE.captures(term)
+            && TIME.is_match(term)
+        {
             due = Some(format!("{} <= now()", &found[1]));
         } else if !TIME.is_match(term) {
             waiting.push(term.clone());
         }
     }
     (waiting, due)
+}
+
+/// Joins alternatives. Several values of one column become an `in`, so that the term starts with its
+/// column like the others.
+fn any_of(alternatives: &[String]) -> String {
+    let equations: Option<Vec<_>> = alternatives
+        .iter()
+        .map(|term| EQUATION.captures(term))
+        .collect();
+    match equations {
+        Some(all) if all.iter().all(|equation| equation[1] == all[0][1]) => {
+            let values: Vec<&str> = all.iter().map(|equation| &equation[2]).collect();
+            format!("{} in ({})", &all[0][1], values.join(", "))
+        }
+        _ => format!("({})", alternatives.join(" or ")),
+    }
 }
 
 /// Returns the condition for a claimed row, if a worker changes a row once to claim it and once more
@@ -382,7 +444,7 @@ mod tests {
         let own: Vec<Statement> = own.iter().map(parse).collect();
         let insert = parse(&"insert into jobs (body) values ($1)");
         let own: Vec<&Statement> = own.iter().collect();
-        find_queue(&own, &[&own[..], &[&insert]].concat(), 1).map(|queue| queue.1)
+        find_queue(&own, &[&own[..], &[&insert]].concat(), 1).map(|queue| queue.keys)
     }
 
     #[test]
@@ -416,6 +478,29 @@ mod tests {
             None
         );
         assert_eq!(queue(&["select count(*) from jobs"; 5]), None);
+    }
+
+    #[test]
+    fn prefers_the_poll_of_an_orm_to_its_repeated_lookups() {
+        let poll = |kind| {
+            format!(
+                "select * from jobs j where j.kind = '{kind}' and (j.state = 'new' or j.state = 'retry') for update"
+            )
+        };
+        let lookup = "select * from jobs where owner = 3";
+        let statements = [
+            lookup,
+            lookup,
+            lookup,
+            &poll("mail"),
+            &poll("index"),
+            "update jobs set state = 'running' where id in (7)",
+            "update jobs set kind = 'mail', state = 'done' where id = 7",
+        ];
+        assert_eq!(
+            queue(&statements).unwrap(),
+            r#"{ table: jobs, waiting: "state in ('new', 'retry')", in_flight: "state = 'running'" }"#
+        );
     }
 
     #[test]
