@@ -113,6 +113,16 @@ pub(crate) fn is_irreparable(comparison: &Comparison) -> bool {
     differences.any(|difference| difference.kind == DifferenceKind::Duplicate)
 }
 
+/// Drops the missing work of a test that a duplicate has ended while a job was still pending. The
+/// test did not wait for that job, so its work is not known to be lost.
+pub(crate) fn drop_unawaited_work(comparison: &mut Comparison) {
+    if is_irreparable(comparison) {
+        comparison
+            .differences
+            .retain(|difference| difference.direction() != Direction::TooLittle);
+    }
+}
+
 /// Returns whether the same parts of the state differ in both comparisons.
 pub(crate) fn has_same_differences(one: &Comparison, other: &Comparison) -> bool {
     all_places(one) == all_places(other)
@@ -176,6 +186,20 @@ mod tests {
             .iter()
             .map(|difference| difference.kind)
             .collect()
+    }
+
+    #[test]
+    fn work_that_a_duplicate_has_cut_off_is_not_lost() {
+        let remaining = |kinds| {
+            let mut comparison = comparison(kinds);
+            drop_unawaited_work(&mut comparison);
+            let differences = comparison.differences.iter();
+            differences
+                .map(|difference| difference.kind)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(remaining(&[Missing, Duplicate]), [Duplicate]);
+        assert_eq!(remaining(&[Missing, Unexpected]), [Missing, Unexpected]);
     }
 
     #[test]

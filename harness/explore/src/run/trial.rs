@@ -24,7 +24,7 @@ use crate::judge::classify::{Assessment, Observation};
 use crate::judge::confirm::Shortcut;
 use crate::judge::doomed::{Doomed, Writes};
 use crate::judge::finish::{Memory, Next, TICK, Unfinished, is_only_delayed, is_unusual_work};
-use crate::judge::horizon::Age;
+use crate::judge::horizon::{Age, drop_unawaited_work};
 use crate::judge::retry_traces::RetryTraces;
 use crate::model::error::ExploreError;
 use crate::model::fault_kind::FaultKind;
@@ -907,7 +907,10 @@ impl<'a> Trial<'a> {
 
     fn assess(&self, observed: &Observed<'_>, result: &mut TrialResult) {
         let settled = observed.decisive();
-        let comparison = settled.compare();
+        let mut comparison = settled.compare();
+        if !settled.is_idle() {
+            drop_unawaited_work(&mut comparison);
+        }
         result.is_reached = observed.hits.iter().all(Option::is_some);
         let observation = Observation {
             comparison: &comparison,
