@@ -928,6 +928,14 @@ impl<'a> Trial<'a> {
         result.follow_up = result
             .assessment
             .add_observation(&observation, self.test, manifest);
+        let is_retrying_in_vain = settled.allowances.doomed.is_some() && !settled.is_idle();
+        if is_retrying_in_vain && result.assessment.mark() == Mark::Inconclusive {
+            let text = "this job can never succeed, and some libraries retry forever by default; \
+                give up on a permanent error, or limit the attempts";
+            result
+                .assessment
+                .add(Mark::Inconclusive, ReasonId::UnfinishedWork, text);
+        }
         // The timeout is a second, unplanned fault, so the failure may not come from the tested
         // one.
         if observed.injected.has_timed_out && result.assessment.mark().is_failure() {
