@@ -146,6 +146,11 @@ impl Activity<'_> {
         write.answered > self.latest() + observe && self.now - write.answered < observe
     }
 
+    /// Returns whether the same messages keep coming back, as after a `basic.nack` without a delay.
+    pub(crate) fn is_redelivering(&self, messages: usize) -> bool {
+        is_redelivery_loop(&self.calls.answered, messages)
+    }
+
     /// Counts the work so far. Repeating a call more often than there are `messages` does not
     /// count, because a retry loop would otherwise look like progress.
     pub(crate) fn progress(&self, messages: usize) -> usize {
@@ -498,6 +503,16 @@ pub(crate) fn longest_pause(
         .unwrap_or_default()
 }
 
+/// Returns whether `calls` have received far more messages than exist. `submitted` of them may have
+/// been sent by the harness.
+fn is_redelivery_loop(calls: &[AnsweredCall], submitted: usize) -> bool {
+    /// More attempts than the limit of any common library, which is 25 in Sidekiq and River.
+    const MAX_DELIVERIES: usize = 30;
+    let sent: usize = calls.iter().map(|call| call.sent).sum();
+    let received: usize = calls.iter().map(|call| call.received).sum();
+    received > MAX_DELIVERIES * (sent + submitted).max(1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -800,5 +815,19 @@ mod tests {
                 .count()),
             1
         );
+    }
+
+    #[test]
+    fn many_jobs_are_not_a_redelivery_loop() {
+        let calls = |sent, received| {
+            [AnsweredCall {
+                sent,
+                received,
+                ..crate::for_tests::call("insert into jobs", 0)
+            }]
+        };
+        assert!(is_redelivery_loop(&calls(0, 100), 1));
+        assert!(!is_redelivery_loop(&calls(99, 100), 1));
+        assert!(!is_redelivery_loop(&calls(0, 25), 1));
     }
 }

@@ -641,7 +641,9 @@ impl Deployment {
             // On a slow machine, a job can be silent for much longer than in the control runs.
             if clock.is_some_and(|clock| clock.is_computing()) {
                 self.disturb();
-                computed += 1;
+                // A retry loop computes too, but will not finish however long it gets.
+                let is_looping = self.activity(|activity| activity.is_redelivering(self.messages));
+                computed += usize::from(!is_looping);
             }
             let (latest, was_steady) =
                 self.activity(|activity| (activity.latest(), activity.is_steady()));
