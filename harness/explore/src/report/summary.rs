@@ -588,11 +588,11 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
         Owner::TradeOff { service } => facts.extend([
             Fact::new(
                 "owner",
-                format!("an at-least-once trade-off: `{service}` cannot recognize a repeat, and no sender can rule this one out"),
+                format!("an at-least-once trade-off: the request has no idempotency key, so `{service}` cannot recognize a repeat"),
             ),
             Fact::new(
                 "fix",
-                format!("set `delivery: at-least-once` on `{service}` to accept this repeat, or send an idempotency key if the service supports one"),
+                format!("send an idempotency key if the service supports one; otherwise set `delivery: at-least-once` on `{service}` to accept this repeat"),
             ),
         ]),
     }
