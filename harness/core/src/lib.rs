@@ -17,6 +17,7 @@ pub mod escape;
 pub mod excerpt;
 pub mod ids;
 pub mod index;
+pub mod iter;
 pub mod message_filter;
 pub mod normalized;
 pub mod private_dir;

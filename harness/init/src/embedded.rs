@@ -55,11 +55,10 @@ pub(super) fn find_obstacle(
         return Some(Obstacle::Image);
     };
     let is_data = |target: &String| DATA_MOUNTS.iter().any(|mount| target.starts_with(*mount));
-    if service.command.is_some()
-        || service.entrypoint.is_some()
-        || service.unsupported_keys.contains("configs")
-        || !service.volumes.keys().all(is_data)
-    {
+    let has_own_command = service.command.is_some() || service.entrypoint.is_some();
+    let has_own_files =
+        service.unsupported_keys.contains("configs") || !service.volumes.keys().all(is_data);
+    if has_own_command || has_own_files {
         return Some(Obstacle::Configuration);
     }
     // The harness prefers MariaDB, which also installs a `mysqld`, and its SQL differs.

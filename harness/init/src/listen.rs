@@ -32,11 +32,11 @@ pub(super) fn make_entry_point(draft: &mut Draft, index: usize) {
         .get_or_insert(Listens::Assigned);
     // `--env 'PORT=${port}'` applies to all processes, but few of them listen.
     for (other, process) in draft.processes.iter_mut().enumerate() {
-        if other != index
-            && process.listens == Some(Listens::Assigned)
-            && !process.is_unproxied
-            && !process.args.iter().any(|arg| has_placeholder(arg))
-        {
+        let has_port = process.listens == Some(Listens::Assigned);
+        let needs_port = other == index
+            || process.is_unproxied
+            || process.args.iter().any(|arg| has_placeholder(arg));
+        if has_port && !needs_port {
             process.listens = None;
             process
                 .environment

@@ -299,7 +299,9 @@ impl Converter<'_> {
         }
         let health = service.health.as_deref().and_then(listen::health_check);
         let mut port = service.ports.first().copied();
-        if let Some((checked, _)) = health.as_ref().filter(|_| library::detect(&args).is_none()) {
+        if let Some((checked, _)) = health.as_ref()
+            && library::detect(&args).is_none()
+        {
             port = Some(*checked);
         } else if service.command.is_none() && !has_entrypoint {
             port = port.or(config.ports.first().copied());
@@ -408,7 +410,9 @@ impl Converter<'_> {
             let project = manifest_name(&self.compose.name);
             format!("{project}-{name}:rehearsal").to_lowercase()
         });
-        if let Some(build) = service.build.as_ref().filter(|_| self.draft.in_containers) {
+        if let Some(build) = service.build.as_ref()
+            && self.draft.in_containers
+        {
             let command = self.build_command(build, &image);
             if !self.draft.build.contains(&command) {
                 self.draft.build.push(command);
@@ -512,10 +516,12 @@ fn role(compose: &Compose, name: &str) -> Role {
     let is_awaited = others().any(|other| other.depends_on.get(name) == Some(&true));
     let is_needed = others().any(|other| is_enabled(other) && other.depends_on.contains_key(name));
     let is_worker = library::detect(&command).is_some();
+    // Teams often put workers and migrations in a profile, but the system needs them.
     let is_wanted = is_needed || is_worker || name.contains("migrat");
     if !is_enabled(service) && !is_wanted && others().any(is_enabled) {
         return Role::Skipped("its profile is not in $COMPOSE_PROFILES");
     }
+    // Services such as `app-base` exist only for `extends`.
     let is_template =
         has_word(name, "base common") && command.is_empty() && service.ports.is_empty();
     if service.instances == Some(0) || (is_template && !is_needed) {
@@ -529,12 +535,14 @@ fn role(compose: &Compose, name: &str) -> Role {
         .iter()
         .any(|argument| ONE_SHOT_COMMANDS.split(' ').any(|word| word == argument));
     let runs_once = only_migrates || (may_exit && has_word(name, ONE_SHOT_NAMES));
+    // Others wait for it to complete, or it looks like a task that ends.
     if is_awaited || (runs_once && service.ports.is_empty()) {
         return Role::Preparation;
     }
     if is_worker {
         return Role::Process;
     }
+    // Celery's dashboard has the application's image, so only its command gives it away.
     if command.iter().any(|word| word == "flower") {
         return TOOL;
     }
@@ -592,6 +600,7 @@ fn has_own_command(service: &Service) -> bool {
 /// Returns whether a service uses a server's image only for its tools, as a backup job does.
 fn is_client(compose: &Compose, name: &str, protocol: &'static str) -> bool {
     let service = &compose.services[name];
+    // Another service depends on it, or has its host name in a setting.
     let is_used = |name: &str| {
         let aliases = &compose.services[name].aliases;
         let mut others = compose.services.iter().filter(|(other, _)| *other != name);

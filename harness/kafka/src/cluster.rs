@@ -283,7 +283,8 @@ impl Cluster {
         let _turn = self.turn.lock().await;
         self.state().producers.remove(transaction);
         self.admin.fence(transaction).await?;
-        self.update(|state| state.ledger.end_transaction(transaction, false));
+        let is_commit = false;
+        self.update(|state| state.ledger.end_transaction(transaction, is_commit));
         Ok(())
     }
 

@@ -252,7 +252,10 @@ fn calling_thread(stack: &str) -> Option<&str> {
     let mut callers = threads
         .split("], [")
         .filter(|thread| WAITS.iter().any(|wait| thread.contains(wait)));
-    callers.next().filter(|_| callers.next().is_none())
+    match (callers.next(), callers.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
 }
 
 /// Parses a frame such as `app//com.shop.Worker$1.run(Worker.java:12)`.

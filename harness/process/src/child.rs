@@ -144,11 +144,18 @@ pub struct Child {
     _kill_on_drop: Arc<KillOnDrop>,
 }
 
+/// The processes that get a signal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Recipient {
+    Process,
+    /// The process and its descendants.
+    Group,
+}
+
 /// Delivers signals to a host process or a container.
 pub(crate) trait Control: Send + Sync + std::fmt::Debug + 'static {
-    /// Signals the process, and also its descendants if `group` is set. Returns `ENOTSUP` if the
-    /// kernel would discard the signal.
-    fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno>;
+    /// Returns `ENOTSUP` if the kernel would discard the signal.
+    fn deliver(&self, signal: Signal, recipient: Recipient) -> Result<(), Errno>;
 }
 
 #[derive(Debug)]
@@ -169,7 +176,7 @@ struct KillOnDrop(Arc<Shared>);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
-        let _ = self.0.deliver(Signal::SIGKILL, true);
+        let _ = self.0.deliver(Signal::SIGKILL, Recipient::Group);
     }
 }
 
@@ -218,7 +225,7 @@ impl Child {
     /// # Errors
     /// Fails if the process has exited or the signal cannot be delivered.
     pub fn signal(&self, signal: Signal) -> Result<(), SignalError> {
-        self.shared.deliver(signal, false)
+        self.shared.deliver(signal, Recipient::Process)
     }
 
     /// Sends a signal to the whole process group.
@@ -226,7 +233,7 @@ impl Child {
     /// # Errors
     /// Fails if the process has exited or the signal cannot be delivered.
     pub fn signal_group(&self, signal: Signal) -> Result<(), SignalError> {
-        self.shared.deliver(signal, true)
+        self.shared.deliver(signal, Recipient::Group)
     }
 
     /// Waits until the process has been reaped and its process group is gone. Several tasks can
@@ -402,7 +409,7 @@ impl Shared {
         self.publish(ProcessState::Exited(outcome));
     }
 
-    fn deliver(&self, signal: Signal, group: bool) -> Result<(), SignalError> {
+    fn deliver(&self, signal: Signal, recipient: Recipient) -> Result<(), SignalError> {
         let reaped = self.reaped.lock().unwrap_or_else(PoisonError::into_inner);
         let name = self.name.clone();
         if *reaped {
@@ -417,7 +424,7 @@ impl Shared {
             });
         }
         self.control
-            .deliver(signal, group)
+            .deliver(signal, recipient)
             .map_err(|source| match source {
                 Errno::ENOTSUP => SignalError::Ignored { name, signal },
                 source => SignalError::Failed {
@@ -502,11 +509,10 @@ const GROUP_KILL_TIMEOUT: Duration = Duration::from_secs(2);
 struct HostChild(Pid);
 
 impl Control for HostChild {
-    fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno> {
-        if group {
-            killpg(self.0, signal)
-        } else {
-            kill(self.0, signal)
+    fn deliver(&self, signal: Signal, recipient: Recipient) -> Result<(), Errno> {
+        match recipient {
+            Recipient::Process => kill(self.0, signal),
+            Recipient::Group => killpg(self.0, signal),
         }
     }
 }

@@ -64,9 +64,8 @@ pub fn to_results(
         .map(|outcome| summary.verdict_of(outcome));
     let verdicts = verdicts.chain(result.evidence.iter().map(|evidence| evidence.verdict));
     result.exit = verdicts.fold(Exit::Passed, Exit::max);
-    if let Some(shortfall) = summary
-        .shortfall(shard)
-        .filter(|_| result.exit == Exit::Passed)
+    if let Some(shortfall) = summary.shortfall(shard)
+        && result.exit == Exit::Passed
     {
         result
             .evidence

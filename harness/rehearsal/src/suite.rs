@@ -146,7 +146,8 @@ impl Suite {
         run: &RunInfo,
         on_progress: Arc<dyn Fn(&str) + Send + Sync>,
     ) -> Result<Environment, StepError> {
-        let opened = self.open(run, self.driver(run)?, false, on_progress).await;
+        let strict = false;
+        let opened = self.open(run, self.driver(run)?, strict, on_progress).await;
         opened.map_err(|error| match &error {
             EnvironmentError::Protocols(_) | EnvironmentError::Queries(_) => {
                 StepError::invalid(error.to_string())
@@ -181,7 +182,8 @@ impl Suite {
         } else {
             DriverKind::PROCESSES
         };
-        let environment = self.open(&run, driver, true, Arc::new(|_: &str| {}));
+        let strict = true;
+        let environment = self.open(&run, driver, strict, Arc::new(|_: &str| {}));
         environment.await?.close().await;
         Ok(())
     }

@@ -160,7 +160,9 @@ impl ShardFile {
     pub fn resuming(self, earlier: &Path) -> Result<Self, MergeError> {
         let other: Self = read_json(&earlier.join(FILE))?;
         let number = (self.shard.number != other.shard.number).then_some("the shard number");
-        if let Some(damage) = find_gap(earlier).filter(|_| other.results.is_some()) {
+        if let Some(damage) = find_gap(earlier)
+            && other.results.is_some()
+        {
             return Err(MergeError::Damaged(damage));
         }
         match self.difference(&other).or(number) {
@@ -298,7 +300,9 @@ impl Shards {
         let has_gap = files
             .first()
             .is_some_and(|(_, file)| files.len() < file.shard.of);
-        if let Some(error) = absent.filter(|_| !has_gap) {
+        if let Some(error) = absent
+            && !has_gap
+        {
             return Err(error.into());
         }
         let planned = files.iter().find(|(_, file)| file.work.is_some());

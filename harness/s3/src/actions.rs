@@ -219,7 +219,7 @@ impl Service {
                     [element("Buckets", buckets)],
                 ));
             }
-            _ if *action == Action::CreateBucket || store.has_any_bucket => {
+            _ if *action == Action::CreateBucket || store.accepts_any_bucket => {
                 store.buckets.entry(name.clone()).or_default();
             }
             _ => {}

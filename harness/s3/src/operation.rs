@@ -88,6 +88,8 @@ impl Operation {
         let is_feature = |(name, value): &(&String, &String)| {
             value.is_empty() || *name == "versionId" && *value != "null"
         };
+        // A parameter without a value, such as `?tagging`, selects a feature that this server
+        // lacks.
         let feature = others.iter().find(is_feature).map_or("", |(name, _)| name);
         let has = |name| arguments.contains_key(name);
         let is_copy = header("x-amz-copy-source").is_some();

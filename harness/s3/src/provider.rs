@@ -51,7 +51,7 @@ impl S3Provider {
             .create_directory(&std::path::absolute(registry.directory())?, &label)
             .map_err(io::Error::other)?;
         let mut store = Store {
-            has_any_bucket: self.names.is_empty(),
+            accepts_any_bucket: self.names.is_empty(),
             ..Store::default()
         };
         for (name, from) in &self.config.buckets {
@@ -184,7 +184,7 @@ impl Lease for Buckets {
             ..self.service.store().clone()
         });
         let has_new_bucket =
-            !store.has_any_bucket && store.buckets.keys().ne(self.start.buckets.keys());
+            !store.accepts_any_bucket && store.buckets.keys().ne(self.start.buckets.keys());
         has_new_bucket
             || store
                 .surplus(&self.start)

@@ -135,7 +135,7 @@ pub(crate) struct Store {
     /// The uploads, by their IDs, which sort in the order of their starts.
     pub(crate) uploads: BTreeMap<String, Upload>,
     /// Whether a bucket is created at its first use.
-    pub(crate) has_any_bucket: bool,
+    pub(crate) accepts_any_bucket: bool,
 }
 
 impl Store {

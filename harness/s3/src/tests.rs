@@ -19,7 +19,7 @@ impl Fixture {
     fn new() -> Self {
         let directory = TempDir::new().unwrap();
         let store = Store {
-            has_any_bucket: true,
+            accepts_any_bucket: true,
             ..Store::default()
         };
         Self(

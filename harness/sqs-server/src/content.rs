@@ -123,17 +123,13 @@ fn check_name(name: &str) -> Result<(), ApiError> {
         name.get(..prefix.len())
             .is_some_and(|start| start.eq_ignore_ascii_case(prefix))
     };
-    let well_formed = !name.is_empty()
-        && name.len() <= 256
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'))
-        && !name.starts_with('.')
-        && !name.ends_with('.')
-        && !name.contains("..")
-        && !reserved("aws.")
-        && !reserved("amazon.");
-    if well_formed {
+    let has_valid_length = (1..=256).contains(&name.len());
+    let has_valid_characters = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
+    let has_stray_period = name.split('.').any(str::is_empty);
+    let is_reserved = reserved("aws.") || reserved("amazon.");
+    if has_valid_length && has_valid_characters && !has_stray_period && !is_reserved {
         return Ok(());
     }
     Err(ApiError::invalid_parameter(format!(

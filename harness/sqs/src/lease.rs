@@ -581,7 +581,9 @@ impl Queues for LeasedQueues {
 
     fn release_polls<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<(), QueueFailure>> {
         Box::pin(async move {
-            if let Some(leased) = self.queues.get(queue).filter(|_| self.has_admin_api) {
+            if let Some(leased) = self.queues.get(queue)
+                && self.has_admin_api
+            {
                 let queue = leased.name.clone();
                 self.admin_request("release", admin::Release { queue })
                     .await?;

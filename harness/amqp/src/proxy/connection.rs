@@ -580,7 +580,8 @@ impl AmqpConnection {
         if is_answered {
             self.handshake = self.view.time.hold();
         }
-        if let Some(login) = self.login.as_ref().filter(|_| command.id == id::START_OK)
+        if let Some(login) = self.login.as_ref()
+            && command.id == id::START_OK
             && let Some(replacement) =
                 frame::with_login(&command.bytes, &login.user, &login.password)
         {
@@ -860,7 +861,9 @@ impl AmqpConnection {
                     .record_delivery(&receipt, call, source.no_ack)
             }
             (Method::Topology { mut change, .. }, response) => {
-                if let Some(name) = change.queue_mut().filter(|_| sent.id == id::QUEUE_DECLARE) {
+                if let Some(name) = change.queue_mut()
+                    && sent.id == id::QUEUE_DECLARE
+                {
                     // The broker may have chosen the name.
                     if let Method::Declared { queue, .. } = response {
                         name.clone_from(queue);
@@ -1114,7 +1117,8 @@ impl AmqpConnection {
         if let CloseReason::Revoked = cause {
             // Close the broker connection first, to avoid a deadlock. A decision may wait for a
             // fault that is itself waiting for this close.
-            self.close_broker(false).await;
+            let may_be_dead = false;
+            self.close_broker(may_be_dead).await;
             self.finish_decisions().await;
             return self.close_client(cause).await;
         }

@@ -148,26 +148,29 @@ impl Topology {
     }
 
     pub(super) fn route(&self, exchange: &str, key: &str, headers: &Table) -> Route {
+        // RabbitMQ routes by the `CC` and `BCC` headers as well as by the routing key.
         let cc_keys = headers
             .iter()
             .filter(|(name, _)| name == "CC" || name == "BCC");
         let cc_keys: Vec<String> = cc_keys.map(|(_, key)| text(key)).collect();
         let keys = || cc_keys.iter().map(String::as_str).chain([key]);
         let mut route = Route::default();
-        let mut first = Some(exchange);
-        let mut pending = Vec::new();
+        let mut pending = vec![exchange];
         let mut visited = BTreeSet::new();
-        while let Some(exchange) = first.take().or_else(|| pending.pop()) {
+        while let Some(exchange) = pending.pop() {
+            // The default exchange sends to the queue that the key names.
             if exchange.is_empty() {
                 let named = keys().filter(|key| self.queues.contains_key(*key));
                 route.queues.extend(named.map(str::to_owned));
                 continue;
             }
+            // Bindings between exchanges can form a cycle.
             if !visited.insert(exchange) {
                 continue;
             }
             let (kind, mut alternate) = match self.exchanges.get(exchange) {
                 Some((kind, alternate)) => (kind.as_str(), alternate.as_deref()),
+                // The built-in exchanges, such as `amq.topic`, are named after their kind.
                 None => (exchange.strip_prefix("amq.").unwrap_or_default(), None),
             };
             let is_match: &dyn Fn(&Binding) -> bool = match kind {
@@ -185,6 +188,7 @@ impl Topology {
                 .iter()
                 .filter(|binding| binding.exchange == exchange && is_match(binding))
             {
+                // The alternate exchange gets only what no binding matches.
                 alternate = None;
                 match &binding.target {
                     BindingTarget::Queue(name) => _ = route.queues.insert(name.clone()),

@@ -193,7 +193,8 @@ impl QueueTracker {
                 listed.push(name);
                 continue;
             }
-            self.record_unlisted(queue, false);
+            let is_consumed = false;
+            self.record_unlisted(queue, is_consumed);
             self.expectations.publish_unlisted(queue, Instant::now());
             self.has_untracked_delay |= self
                 .topology
@@ -308,7 +309,8 @@ impl QueueTracker {
         disconnector: &Disconnector,
     ) -> Option<String> {
         let Some(queue) = self.manifest_name(queue) else {
-            self.record_unlisted(queue, true);
+            let is_consumed = true;
+            self.record_unlisted(queue, is_consumed);
             self.expectations.deliver_unlisted(queue);
             return None;
         };

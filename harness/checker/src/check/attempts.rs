@@ -140,6 +140,7 @@ impl<'m> Attempts<'m> {
         }
     }
 
+    /// Applies a stage hit, which can replay the message, exhaust it or count an attempt.
     fn on_stage(
         &mut self,
         seq: u64,
@@ -169,7 +170,13 @@ impl<'m> Attempts<'m> {
             && let Some(counter) = counter
         {
             let label = counter.by.as_ref().map(|by| captured.get(by).cloned());
-            if !counter.distinct || generation.labels.insert(label.flatten()) {
+            // A `distinct` counter counts each label once.
+            let is_counted = if counter.distinct {
+                generation.labels.insert(label.flatten())
+            } else {
+                true
+            };
+            if is_counted {
                 generation.started += step;
             }
         }

@@ -181,10 +181,11 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
         .expect("one of the two threads has run the remaining checks");
     violations.extend(exits.violations);
     violations.extend(total_mismatch::check(evidence, &violations));
-    let ambiguities = recorded_errors(evidence, true)
+    let ambiguities = recorded_errors(evidence)
+        .filter(|error| error.kind == FindingKind::AmbiguousObservation)
         .chain(detected.iter().cloned())
         .collect();
-    let mut errors: Vec<Finding> = recorded_errors(evidence, false).chain(detected).collect();
+    let mut errors: Vec<Finding> = recorded_errors(evidence).chain(detected).collect();
     errors.extend(exits.errors);
     // A refusal or a missing route explains the other errors, so it comes first.
     let causes = [
@@ -321,24 +322,23 @@ fn submitted_message(entry: &Entry) -> Option<&MessageName> {
     }
 }
 
-/// Returns a finding for each `Ambiguous` event in the history. Also includes the `HarnessError`
-/// and `Refused` events, unless `only_ambiguous` is set.
-fn recorded_errors(evidence: Evidence<'_>, only_ambiguous: bool) -> impl Iterator<Item = Finding> {
+/// Returns a finding for each `Ambiguous`, `Refused` and `HarnessError` event in the history.
+fn recorded_errors(evidence: Evidence<'_>) -> impl Iterator<Item = Finding> {
     evidence
         .entries
         .iter()
-        .filter_map(move |entry| match &entry.event {
+        .filter_map(|entry| match &entry.event {
             Event::Ambiguous { reason } => Some(Finding::new(
                 FindingKind::AmbiguousObservation,
                 reason,
                 vec![entry.seq],
             )),
-            Event::Refused { reason } if !only_ambiguous => Some(Finding::new(
+            Event::Refused { reason } => Some(Finding::new(
                 FindingKind::RefusedConnection,
                 reason,
                 vec![entry.seq],
             )),
-            Event::HarnessError { reason } if !only_ambiguous => Some(Finding::new(
+            Event::HarnessError { reason } => Some(Finding::new(
                 FindingKind::HarnessError,
                 reason,
                 vec![entry.seq],

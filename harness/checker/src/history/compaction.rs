@@ -5,10 +5,14 @@
 //! [`Tally`](super::Tally) still counts dropped calls. The following calls are kept even if they
 //! are routine:
 //!
-//! - calls that another entry refers to;
+//! - calls with a queue effect or a fault, because those entries refer to them;
+//! - calls that name a receipt, or had no reply when a message was exhausted, because rules read them;
 //! - each caller's first call with a given normalized form;
-//! - a call that is the only evidence that the system used a message's ID;
+//! - the first call that shows that the system used a message's ID;
+//! - writes for a message that reached no stage, because no other entry shows them;
 //! - calls for a message that is in flight or was redelivered.
+//!
+//! A `Stage` or `Receiving` entry describes itself, so it stays without its call.
 //!
 //! Compaction also drops closed connections. It keeps each caller's first connection to each
 //! dependency.
@@ -31,6 +35,7 @@ pub(crate) struct Compactor {
     /// The sequence number of the latest `Exhausted` entry. Calls that had no reply at that point
     /// are kept, because the `wrong-exhaustion-record` rule needs them.
     last_exhausted: u64,
+    /// The calls that may still be dropped. A call that is not in this map stays in the history.
     calls: FxHashMap<CallId, RoutineCall>,
     seen_calls: FxHashSet<(Caller, Option<Shared<NormalizedCall>>)>,
     /// The messages for which a kept entry already shows that the system used their ID.
@@ -73,37 +78,27 @@ impl Compactor {
     /// Drops the entries that are no longer needed. Keeps calls that completed after `until`,
     /// because new entries may still refer to them.
     pub(crate) fn compact(&mut self, entries: &mut Vec<Entry>, until: u64) {
-        let mut first = u64::MAX;
+        // The sequence number of the earliest entry to drop. Earlier entries are not scanned again.
+        let mut earliest = u64::MAX;
         let mut closed = FxHashSet::default();
         for entry in &entries[index_of(entries, self.last_read + 1)..] {
             self.last_read = entry.seq;
             self.apply(entry);
             self.retention.apply(entry, entries);
-            if let Some((connection, at)) = self.track_connection(entry) {
+            if let Some((connection, opened_at)) = self.track_connection(entry) {
                 closed.insert(connection);
-                first = first.min(at);
+                earliest = earliest.min(opened_at);
             }
         }
         let mut droppable = FxHashSet::default();
-        let is_complete = |_: &CallId, call: &mut RoutineCall| {
-            call.completed_at().is_some_and(|at| at <= until)
-                && self.retention.strongest(&call.messages) != Retention::InFlight
-        };
-        let mut calls: Vec<_> = self.calls.extract_if(is_complete).collect();
-        calls.sort_unstable_by_key(|(_, call)| call.at);
-        for (id, call) in calls {
-            let by_id = call.attribution == Attribution::Id;
-            let mut names = call.messages.iter();
-            if by_id && names.any(|message| !self.ids_used.contains(message)) {
+        for (id, call) in self.take_decidable_calls(until) {
+            if self.is_first_use_of_id(&call) {
                 self.ids_used.extend(call.messages.iter().cloned());
-            } else if !call.is_unstaged_write()
-                && self.retention.strongest(&call.messages) == Retention::None
-            {
+            } else if !self.is_needed_by_rules(&call) {
                 droppable.insert(id);
-                first = first.min(call.at);
+                earliest = earliest.min(call.at);
             }
         }
-        self.calls.shrink_to_fit();
         let should_drop = |entry: &mut Entry| match &entry.event {
             Event::Called { call, .. } | Event::Replied { call, .. } => droppable.contains(call),
             Event::Connected { connection, .. } | Event::Disconnected { connection, .. } => {
@@ -111,8 +106,31 @@ impl Compactor {
             }
             _ => false,
         };
-        let first = index_of(entries, first);
-        entries.extract_if(first.., should_drop).for_each(drop);
+        let start = index_of(entries, earliest);
+        entries.extract_if(start.., should_drop).for_each(drop);
+    }
+
+    /// Removes and returns the calls that completed by `until`, oldest first. The calls of a message
+    /// in flight wait, because it may yet be redelivered.
+    fn take_decidable_calls(&mut self, until: u64) -> Vec<(CallId, RoutineCall)> {
+        let is_decidable = |_: &CallId, call: &mut RoutineCall| {
+            call.completed_at().is_some_and(|at| at <= until)
+                && self.retention.strongest(&call.messages) != Retention::InFlight
+        };
+        let mut calls: Vec<_> = self.calls.extract_if(is_decidable).collect();
+        self.calls.shrink_to_fit();
+        calls.sort_unstable_by_key(|(_, call)| call.at);
+        calls
+    }
+
+    fn is_first_use_of_id(&self, call: &RoutineCall) -> bool {
+        let mut messages = call.messages.iter();
+        call.attribution == Attribution::Id
+            && messages.any(|message| !self.ids_used.contains(message))
+    }
+
+    fn is_needed_by_rules(&self, call: &RoutineCall) -> bool {
+        call.is_unstaged_write() || self.retention.strongest(&call.messages) != Retention::None
     }
 
     /// Tracks connections. If `entry` closes a connection that can be dropped, returns the
@@ -123,11 +141,13 @@ impl Compactor {
                 connection,
                 caller,
                 dependency,
-            } if !self
-                .seen_routes
-                .insert((caller.clone(), dependency.clone())) =>
-            {
-                self.connections.insert(*connection, entry.seq);
+            } => {
+                let is_first = self
+                    .seen_routes
+                    .insert((caller.clone(), dependency.clone()));
+                if !is_first {
+                    self.connections.insert(*connection, entry.seq);
+                }
                 None
             }
             Event::Disconnected { connection, .. } => self.connections.remove_entry(connection),
@@ -148,8 +168,9 @@ impl Compactor {
                 let Some(open) = self.calls.get_mut(call) else {
                     return;
                 };
-                if *ok && *deliverable && open.at > self.last_exhausted && open.replied_at.is_none()
-                {
+                let is_routine = *ok && *deliverable && open.replied_at.is_none();
+                let spans_exhaustion = open.at <= self.last_exhausted;
+                if is_routine && !spans_exhaustion {
                     open.replied_at = Some(entry.seq);
                     open.wrote = *wrote;
                 } else {
@@ -201,7 +222,8 @@ impl Compactor {
         else {
             return;
         };
-        if self.seen_calls.insert((caller.clone(), normalized.clone())) || !receipts.is_empty() {
+        let is_first_of_form = self.seen_calls.insert((caller.clone(), normalized.clone()));
+        if is_first_of_form || !receipts.is_empty() {
             return;
         }
         let process_messages = caller.incarnation().map(|_| messages.clone());

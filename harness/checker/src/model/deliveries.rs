@@ -27,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, Incarnation, MessageName};
 use rehearsal_core::index::Index;
+use rehearsal_core::iter::sole;
 use rustc_hash::FxHashMap;
 
 use crate::history::{Entry, Event, ExitCause, Text};
@@ -438,7 +439,7 @@ impl Deliveries {
         if first.is_empty() {
             first.extend(self.unsettled_by_owner(owner).take(2));
         }
-        first.pop().filter(|_| first.is_empty())
+        sole(first)
     }
 
     /// Returns the unsettled deliveries of `message`. There can be several if the message was sent

@@ -65,23 +65,27 @@ pub(super) fn init(
     if is_recorded {
         result = record(application, arguments, console);
     }
-    let mut output = String::new();
-    if !gaps.is_empty() {
-        output += "\nthe system cannot run until you fill in these gaps:\n";
-        for (gap, number) in gaps.iter().zip(1..) {
-            let _ = writeln!(output, "{number}. {gap}");
-        }
-        if is_recorded && matches!(result, Ok(Exit::Passed)) {
-            console
-                .print(&(output + "after an edit, run `rehearse init` to complete the manifest\n"));
-            return result;
-        }
-        output += "then ";
-    } else if is_recorded && !matches!(result, Ok(Exit::Passed)) {
-        output += "the recording has failed; after you have fixed the cause, ";
-    }
-    if !is_recorded || !output.is_empty() {
-        console.print(&(output + "run `rehearse init` to complete the manifest\n"));
-    }
+    let has_passed = is_recorded.then_some(matches!(result, Ok(Exit::Passed)));
+    console.print(&next_steps(&gaps, has_passed));
     result
+}
+
+/// Tells the user what is left to do. `has_passed` is the result of the recording, if there was one.
+fn next_steps(gaps: &[impl std::fmt::Display], has_passed: Option<bool>) -> String {
+    let mut text = String::new();
+    if !gaps.is_empty() {
+        text += "\nthe system cannot run until you fill in these gaps:\n";
+        for (gap, number) in gaps.iter().zip(1..) {
+            let _ = writeln!(text, "{number}. {gap}");
+        }
+    }
+    let has_gaps = !gaps.is_empty();
+    let lead = match has_passed {
+        Some(true) if has_gaps => "after an edit, ",
+        Some(true) => return text,
+        _ if has_gaps => "then ",
+        Some(false) => "the recording has failed; after you have fixed the cause, ",
+        None => "",
+    };
+    text + lead + "run `rehearse init` to complete the manifest\n"
 }

@@ -11,7 +11,7 @@ use rehearsal_checker::history;
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_checker::timeline;
 use rehearsal_checker::timeline::{Highlight, Importance, Line};
-use rehearsal_core::ids::MessageName;
+use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_core::redact::printable;
 use rehearsal_gherkin::ScenarioOutcome;
 use rehearsal_gherkin::report::RecordedResults;
@@ -178,6 +178,15 @@ fn render_timeline(
     Ok(text)
 }
 
+/// Returns the names that `--process` accepts, such as `worker`, `worker-1` and `worker-1#2`.
+fn names_of(incarnation: &Incarnation) -> [String; 3] {
+    [
+        incarnation.role.to_string(),
+        incarnation.process(),
+        incarnation.to_string(),
+    ]
+}
+
 /// Selects the lines to show. `cited` holds the sequence numbers of the lines that explain the
 /// failure. Those lines are shown even if their importance is low.
 fn select_lines<'l>(
@@ -192,15 +201,7 @@ fn select_lines<'l>(
     }
     if let Some(process) = &arguments.process {
         let known = lines.iter().filter_map(|line| line.process.as_ref());
-        let known: BTreeSet<String> = known
-            .flat_map(|incarnation| {
-                [
-                    incarnation.role.to_string(),
-                    incarnation.process(),
-                    incarnation.to_string(),
-                ]
-            })
-            .collect();
+        let known: BTreeSet<String> = known.flat_map(names_of).collect();
         check_known(
             "process",
             process,
@@ -216,20 +217,17 @@ fn select_lines<'l>(
         )));
     }
     let is_wanted = |line: &&Line| {
+        // The steps stay under every filter, because they structure the timeline.
         let is_step = line.kind == timeline::LineKind::Step;
         let matches_message = arguments.message.as_ref().is_none_or(|message| {
             is_step || line.messages.iter().any(|name| name.as_str() == message)
         });
         let matches_process = arguments.process.as_ref().is_none_or(|process| {
             is_step
-                || line.process.as_ref().is_some_and(|incarnation| {
-                    [
-                        incarnation.role.to_string(),
-                        incarnation.process(),
-                        incarnation.to_string(),
-                    ]
-                    .contains(process)
-                })
+                || line
+                    .process
+                    .as_ref()
+                    .is_some_and(|incarnation| names_of(incarnation).contains(process))
         });
         let around = arguments
             .around

@@ -18,31 +18,38 @@ pub(super) struct FileCall {
     opens: bool,
 }
 
-const fn call(number: c_long, path: usize, opens: bool) -> FileCall {
+const fn call(number: c_long, path: usize) -> FileCall {
     FileCall {
         number,
         path,
-        opens,
+        opens: false,
+    }
+}
+
+const fn call_with_flags(number: c_long, path: usize) -> FileCall {
+    FileCall {
+        opens: true,
+        ..call(number, path)
     }
 }
 
 /// `stat` counts too, because Python does not open a module whose compiled form is up to date.
 pub(super) const FILE_CALLS: &[FileCall] = &[
-    call(libc::SYS_openat, 1, true),
-    call(libc::SYS_openat2, 1, false),
-    call(libc::SYS_newfstatat, 1, false),
-    call(libc::SYS_statx, 1, false),
-    call(libc::SYS_faccessat, 1, false),
-    call(libc::SYS_faccessat2, 1, false),
-    call(libc::SYS_execve, 0, false),
+    call_with_flags(libc::SYS_openat, 1),
+    call(libc::SYS_openat2, 1),
+    call(libc::SYS_newfstatat, 1),
+    call(libc::SYS_statx, 1),
+    call(libc::SYS_faccessat, 1),
+    call(libc::SYS_faccessat2, 1),
+    call(libc::SYS_execve, 0),
     #[cfg(target_arch = "x86_64")]
-    call(libc::SYS_open, 0, true),
+    call_with_flags(libc::SYS_open, 0),
     #[cfg(target_arch = "x86_64")]
-    call(libc::SYS_stat, 0, false),
+    call(libc::SYS_stat, 0),
     #[cfg(target_arch = "x86_64")]
-    call(libc::SYS_lstat, 0, false),
+    call(libc::SYS_lstat, 0),
     #[cfg(target_arch = "x86_64")]
-    call(libc::SYS_access, 0, false),
+    call(libc::SYS_access, 0),
 ];
 
 impl FileCall {

@@ -192,7 +192,8 @@ fn assignments(
     }
 }
 
-/// Parses a value expression. Returns its parts and the token that follows it.
+/// Parses a value expression. Returns its parts and the token that follows it, or `None` if the value
+/// may differ between two executions, because it reads a column or calls an unknown function.
 fn value<'a>(
     tokens: &mut AssignedTokens<'a>,
     excluded: &[(String, Vec<ValuePart>)],
@@ -211,6 +212,7 @@ fn value<'a>(
         if ends && depth == 0 {
             return (!parts.is_empty()).then_some((parts, Some(token)));
         }
+        // The word after `::` or `as` is a type, and not a column.
         let names_type = std::mem::replace(&mut is_type, token.is_symbol(":") || token.is("as"));
         match token {
             Token::Parameter(number) => parts.push(ValuePart::Parameter(number.parse().ok()?)),
@@ -228,6 +230,7 @@ fn value<'a>(
             }
             Token::Word(_) | Token::Quoted(_) => {
                 let name = token.name()?;
+                // In an upsert, `excluded.x` stands for the value that the insert has given to `x`.
                 if name == "excluded" {
                     expect(tokens, &["."])?;
                     let column = tokens.next()?.name()?;

@@ -374,7 +374,9 @@ impl Parser<'_> {
 
     /// Parses `COPY FROM STDIN` and its format. Any other `COPY` is [`StatementKind::Plain`].
     fn copy(&mut self) -> StatementKind {
+        // The old syntax is `COPY BINARY table`.
         let binary = self.skip("binary");
+        // A query in parentheses can only be copied out.
         if self.skip_symbol("(") {
             return StatementKind::Plain;
         }
@@ -385,6 +387,8 @@ impl Parser<'_> {
         if !(self.skip("from") && self.skip("stdin")) {
             return StatementKind::Plain;
         }
+        // The options have two syntaxes, `(FORMAT csv, DELIMITER ';')` and `CSV DELIMITER AS ';'`.
+        // Looking for single words reads both.
         let options: Vec<_> = self.0.by_ref().collect();
         let has = |word: &str| options.iter().any(|token| token.is(word));
         let value = |word: &str| {

@@ -73,6 +73,8 @@ impl StatementState {
         }
     }
 
+    /// Tracks the `BEGIN ... END` blocks of a routine, inside which a semicolon does not end the
+    /// statement.
     fn word(&mut self, word: &str) {
         let is = |keyword: &str| word.eq_ignore_ascii_case(keyword);
         self.words += 1;
@@ -81,7 +83,9 @@ impl StatementState {
         } else if self.words == 2 && self.routine {
             self.routine = is("FUNCTION") || is("PROCEDURE") || is("OR");
         }
-        if self.routine && is("BEGIN") || self.blocks > 0 && is("CASE") {
+        // `CASE` ends with `END` too.
+        let opens_block = (self.routine && is("BEGIN")) || (self.blocks > 0 && is("CASE"));
+        if opens_block {
             self.blocks += 1;
         } else if self.blocks > 0 && is("END") {
             self.blocks -= 1;

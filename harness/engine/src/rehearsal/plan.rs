@@ -130,9 +130,8 @@ impl Plan {
         for message in fault.scope.messages.named() {
             self.check_declared(message)?;
         }
-        if let Some(calls) = fault
-            .outage()
-            .filter(|_| fault.effect.needs_dedicated_server())
+        if let Some(calls) = fault.outage()
+            && fault.effect.needs_dedicated_server()
         {
             self.dedicated(calls.dependency.clone());
         }

@@ -774,12 +774,8 @@ impl Processes {
         if let Some(pause) = process.every {
             schedule::repeat(&mut spec.program, &mut spec.arguments, pause);
         }
-        if let Some(cache) = self
-            .0
-            .dependencies
-            .redirects
-            .start_cache()
-            .filter(|_| placement.is_host())
+        if let Some(cache) = self.0.dependencies.redirects.start_cache()
+            && placement.is_host()
         {
             cache.attach(&incarnation.role, &mut spec);
         }
@@ -962,7 +958,8 @@ impl Processes {
     /// nothing, so that the timeouts expire normally.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
         if !self.0.real_time {
-            self.force_visible(orphans, true).await;
+            let are_orphans = true;
+            self.force_visible(orphans, are_orphans).await;
         }
     }
 

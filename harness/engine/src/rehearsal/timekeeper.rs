@@ -401,7 +401,7 @@ impl LongWait<'_> {
     /// Lets time pass. The wait is over unless the result is [`Passed::Activity`].
     pub async fn next(&mut self) -> Passed {
         // The caller may have read the calls up to now, so they must stay.
-        self.read_calls(false);
+        self.read_calls(RoutineCalls::Keep);
         let keeper = self.keeper;
         let clock = self.clock;
         let options = self.options;
@@ -441,7 +441,8 @@ impl LongWait<'_> {
         passed.or(self.result.take()).unwrap_or(Passed::End)
     }
 
-    fn read_calls(&self, forgets_routine: bool) {
+    /// Updates the pace and the silences from the calls that were answered since the last reading.
+    fn read_calls(&self, routine_calls: RoutineCalls) {
         let State {
             pace,
             seen,
@@ -473,9 +474,16 @@ impl LongWait<'_> {
                 if !is_routine && answered.answered > since + self.options.exact {
                     silences.push(since..answered.answered);
                 }
-                !(is_routine && forgets_routine)
+                !is_routine || routine_calls == RoutineCalls::Keep
             });
     }
+}
+
+/// What happens to polls and heartbeats after they are read. A long wait makes thousands of them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RoutineCalls {
+    Keep,
+    Forget,
 }
 
 impl System for LongWait<'_> {
@@ -501,7 +509,7 @@ impl System for LongWait<'_> {
     }
 
     fn next_step(&mut self) -> Option<Step> {
-        self.read_calls(true);
+        self.read_calls(RoutineCalls::Forget);
         self.keeper.coordinator.deliveries().forget_work();
         self.course
             .set_awaits_ticks(self.keeper.abandoned().is_some() && self.clock.has_node());

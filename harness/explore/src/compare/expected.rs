@@ -547,9 +547,14 @@ impl<'t, 'i> Matching<'t, 'i> {
         // Match exact templates first, so that a wildcard cannot take their only item.
         let mut remaining = templates.clone();
         remaining.retain(|template| {
-            let equal = by_value.get_mut(&template.example);
-            let index = equal.filter(|_| template.is_exact()).and_then(Vec::pop);
-            index.map(|index| is_taken[index] = true).is_none()
+            if !template.is_exact() {
+                return true;
+            }
+            let Some(index) = by_value.get_mut(&template.example).and_then(Vec::pop) else {
+                return true;
+            };
+            is_taken[index] = true;
+            false
         });
         let candidates = |template: &'t Template| {
             let free = items

@@ -157,9 +157,8 @@ impl Assessment {
                 return;
             }
         }
-        if let Some(reason) = observed
-            .uncertain_submission
-            .filter(|_| !can_disturb_client)
+        if let Some(reason) = observed.uncertain_submission
+            && !can_disturb_client
         {
             let text = format!(
                 "the client repeated a submission that may have succeeded, although no fault hit \
@@ -323,9 +322,8 @@ impl Assessment {
             self.add(mark, ReasonId::Rule(violation.rule), &violation.text);
         }
         // The stub's 404 may have caused the failure. If there is none, the request did no harm.
-        if let Some(request) = check
-            .unmatched_request()
-            .filter(|_| self.mark().is_failure())
+        if let Some(request) = check.unmatched_request()
+            && self.mark().is_failure()
         {
             self.add(
                 Mark::Error,

@@ -163,7 +163,9 @@ pub(crate) fn extents(
         let is_exact = window.trigger.fault == FaultKind::Kill
             && window.example().test.messages == 1
             && window.key.kind != Mark::Inconclusive;
-        if let Some(positions) = window.positions.as_ref().filter(|_| is_exact) {
+        if let Some(positions) = window.positions.as_ref()
+            && is_exact
+        {
             let name = |effect: &FlowCall| short_name(&effect.call.masked());
             let effects = flow.effects(&window.key.process);
             let inside = &effects[*positions.start()..*positions.end()];

@@ -121,12 +121,13 @@ pub(crate) fn is_starting(pending: &[Reason]) -> bool {
 
 /// Returns how long to wait before the next look at a system that has been silent for `quiet`. A
 /// long silence is checked less often, so that waiting tests leave the CPU to the others.
-pub(crate) fn poll_interval(quiet: Duration, is_skipping: bool) -> Duration {
-    if is_skipping {
-        // Skipping a little too far costs less than another look.
-        return (quiet / 3).max(TICK);
-    }
+pub(crate) fn poll_interval(quiet: Duration) -> Duration {
     (quiet / 10).clamp(TICK, 10 * TICK)
+}
+
+/// Like [`poll_interval`], while time is skipped. Skipping a little too far costs less than another look.
+pub(crate) fn skipping_poll_interval(quiet: Duration) -> Duration {
+    (quiet / 3).max(TICK)
 }
 
 /// Returns whether a queue holds nothing but messages that are not due yet.

@@ -338,13 +338,16 @@ fn defer_own_deliveries(calls: impl Iterator<Item = (FlowCall, bool)>) -> Vec<Fl
         let has_enqueued = ordered
             .iter()
             .any(|earlier| earlier.kind == CallKind::Enqueue && earlier.process == call.process);
-        if open.is_some() && !is_part && has_enqueued && call.kind.is_delivery() {
+        let is_own_delivery = open.is_some() && !is_part && has_enqueued && call.kind.is_delivery();
+        let ends_transaction = is_part && !is_in_transaction;
+        if is_own_delivery {
             deferred.push(call);
-        } else if is_part && !is_in_transaction {
+        } else if ends_transaction {
             transaction = None;
             ordered.push(call);
             ordered.append(&mut deferred);
         } else {
+            // A deferred delivery waits for its own transaction, so no other may replace that one.
             if is_in_transaction && deferred.is_empty() {
                 transaction = Some(call.clone());
             }
@@ -424,7 +427,8 @@ impl Flow {
             .filter(|candidate| candidate.call.covers(call))
             .map(|covering| covering.source.as_ref());
         let first = sources.next()?;
-        first.filter(|_| sources.all(|source| source == first))
+        let is_unanimous = sources.all(|source| source == first);
+        if is_unanimous { first } else { None }
     }
 
     /// Returns the [purpose](FlowCall::purpose) of a call, if all such calls have the same one.

@@ -304,7 +304,9 @@ impl Progress {
             let held = self.held_messages + answered.received;
             self.held_messages = held.saturating_sub(answered.settled);
         }
-        let follows = self.previous.take().filter(|_| !(is_after && is_durable));
+        let previous = self.previous.take();
+        let has_changed_state = is_after && is_durable;
+        let follows = if has_changed_state { None } else { previous };
         let is_exact = is_after && answered.is_awaited;
         self.previous = (is_exact || !is_durable).then(|| point.clone());
         Step {

@@ -291,7 +291,8 @@ fn find_baseline(
     {
         Err(_) if context.has_forked() => {
             on_repeat();
-            find_baseline(environment, request, false, interrupt, on_repeat)
+            let may_fork = false;
+            find_baseline(environment, request, may_fork, interrupt, on_repeat)
         }
         baseline => Ok((context, baseline?)),
     }

@@ -396,7 +396,7 @@ async fn wait_for_startup(deployments: &[Deployment]) -> Result<(), RehearsalErr
         // This fails if a process is in a crash loop.
         deployments[0].pending().await?;
         // The runs are compared with each other, so those that are ahead wait.
-        let next = now + poll_interval(now - began, false);
+        let next = now + poll_interval(now - began);
         join_all(
             deployments
                 .iter()

@@ -290,7 +290,8 @@ impl Serial {
         deployment.set_up().await?;
         for (index, number) in self.order.iter().enumerate() {
             if self.has_restart && index + 1 == self.order.len() {
-                restart_all(deployment, false).await?;
+                let is_graceful = false;
+                restart_all(deployment, is_graceful).await?;
             }
             if let Some(rejection) = client.process(*number).await? {
                 client.assessment.add_rejection(&rejection);

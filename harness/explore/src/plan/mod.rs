@@ -550,7 +550,8 @@ impl Planner<'_> {
         if self.fault.stops_process() {
             return true;
         }
-        point.phase == Phase::Idle && self.fault.can_follow() && self.fits(point, true)
+        let is_durable = true;
+        point.phase == Phase::Idle && self.fault.can_follow() && self.fits(point, is_durable)
     }
 
     /// Returns the tests in which an actor of `flow` is held while each kind of message runs. If no
@@ -615,9 +616,9 @@ impl Planner<'_> {
         );
         // A client that has timed out repeats its request while the first one is still running.
         let submit = self.manifest().messages.submit_of(flow.kind.as_deref());
-        if let Some(api) = submit
-            .role()
-            .filter(|_| submit.is_idempotent() && self.load.messages == 1)
+        if let Some(api) = submit.role()
+            && submit.is_idempotent()
+            && self.load.messages == 1
         {
             let holds = points
                 .clone()

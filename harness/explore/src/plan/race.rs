@@ -343,7 +343,7 @@ pub(crate) fn pattern<'f>(
             || flow.databases.contains(&call.call.dependency)
     };
     if let Some(enqueue) = last(&|call| call.kind == CallKind::Enqueue && is_elsewhere(call))
-        .filter(|_| is_write(held))
+        && is_write(held)
     {
         return Some((Shape::EnqueueBeforeCommit, enqueue));
     }

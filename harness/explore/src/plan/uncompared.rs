@@ -1,65 +1,97 @@
-//! Finds the servers in which the system keeps state that no test compares.
+//! Finds the servers in which the system keeps state that no test compares. A bug in that state would
+//! pass unseen, so each of them is a gap in the coverage.
+//!
+//! A server that runs as a process of the manifest is not a gap if it passes its data on to something
+//! that is compared: a dependency, or a file under `${scratch}`.
 
+use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_manifest::{Manifest, Provide, protocol};
 
 use crate::model::coverage::{Coverage, Gap};
-use crate::model::flow::{CallKind, Flow};
+use crate::model::flow::{CallKind, Flow, FlowCall};
 
-/// `coverage` must already say what is compared.
+/// Returns the dependencies that are written but not compared, the servers without a proxy, and the
+/// addresses of `network.allow`. `coverage` must already say what is compared.
 pub(crate) fn find(manifest: &Manifest, flows: &[Flow], coverage: &Coverage) -> Vec<Gap> {
-    let calls = || flows.iter().flat_map(|flow| &flow.calls);
-    let writes = || calls().filter(|call| call.kind != CallKind::Read);
-    // No call shows which process has written a file.
-    let has_files = coverage
-        .effects
-        .changed
-        .iter()
-        .any(|effect| effect.state.starts_with("scratch/"));
-    let mut names = Vec::new();
-    let mut services = Vec::new();
-    for (name, dependency) in &manifest.dependencies {
-        let is_compared = if let Provide::Process { process } = &dependency.provide {
-            services.push(process);
-            has_files || writes().any(|write| write.process == *process)
-        } else {
-            let mut stores = coverage.compared.values().flatten();
-            protocol::is_built_in(dependency.protocol)
-                || stores.any(|store| store.split(['/', ':']).next() == Some(name.as_str()))
-        };
-        if !is_compared && writes().any(|write| write.call.dependency == *name) {
-            names.push(name.to_string());
-        }
-    }
-    // Such a server has no proxy, so only the settings of the other processes show that they use it.
-    for (role, process) in manifest
+    let system = System {
+        manifest,
+        coverage,
+        calls: flows.iter().flat_map(|flow| &flow.calls).collect(),
+    };
+    let dependencies = manifest
+        .dependencies
+        .keys()
+        .filter(|name| system.is_written(name) && !system.is_compared(name))
+        .map(ToString::to_string);
+    let servers = manifest
         .processes
-        .iter()
-        .filter(|(role, _)| !services.contains(role))
-    {
-        let others = manifest
-            .processes
-            .iter()
-            .filter(|(other, _)| *other != role);
-        let mut texts = others.flat_map(|(_, other)| {
-            other
-                .command
-                .words
-                .iter()
-                .chain(other.command.environment.values())
-        });
-        let mut spellings = vec![format!("${{process.{role}.")];
-        spellings.extend(process.fixed_port.map(|port| format!(":{port}")));
-        let is_used = texts.any(|text| {
-            spellings
-                .iter()
-                .any(|spelling| text.to_string().contains(spelling))
-        });
-        if is_used && !has_files && calls().all(|call| call.process != *role) {
-            names.push(role.to_string());
-        }
+        .keys()
+        .filter(|role| system.is_opaque_server(role))
+        .map(ToString::to_string);
+    let allowed = manifest.network.allow.iter().map(ToString::to_string);
+    let names = dependencies.chain(servers).chain(allowed);
+    names.map(Gap::NotCompared).collect()
+}
+
+/// The system, as its fault-free runs have shown it.
+struct System<'a> {
+    manifest: &'a Manifest,
+    coverage: &'a Coverage,
+    calls: Vec<&'a FlowCall>,
+}
+
+impl System<'_> {
+    fn writes(&self) -> impl Iterator<Item = &&FlowCall> {
+        self.calls.iter().filter(|call| call.kind != CallKind::Read)
     }
-    names.extend(manifest.network.allow.iter().map(ToString::to_string));
-    names.into_iter().map(Gap::NotCompared).collect()
+
+    fn is_written(&self, name: &DependencyName) -> bool {
+        self.writes().any(|write| write.call.dependency == *name)
+    }
+
+    /// No call shows which process has written a file, so a changed file counts for every server.
+    fn has_changed_files(&self) -> bool {
+        let mut changed = self.coverage.effects.changed.iter();
+        changed.any(|effect| effect.state.starts_with("scratch/"))
+    }
+
+    fn is_compared(&self, name: &DependencyName) -> bool {
+        let dependency = &self.manifest.dependencies[name];
+        if let Provide::Process { process } = &dependency.provide {
+            return self.has_changed_files()
+                || self.writes().any(|write| write.process == *process);
+        }
+        // Each built-in protocol can read its state. Another one shows that by a store, whose name
+        // starts with that of its dependency.
+        let mut stores = self.coverage.compared.values().flatten();
+        protocol::is_built_in(dependency.protocol)
+            || stores.any(|store| store.split(['/', ':']).next() == Some(name.as_str()))
+    }
+
+    /// Returns whether `role` is a server without a proxy that keeps its data to itself. A process that
+    /// makes calls of its own is part of the application.
+    fn is_opaque_server(&self, role: &RoleName) -> bool {
+        let has_proxy = self.manifest.dependencies.values().any(|dependency| {
+            matches!(&dependency.provide, Provide::Process { process } if process == role)
+        });
+        let makes_calls = self.calls.iter().any(|call| call.process == *role);
+        !has_proxy && !makes_calls && !self.has_changed_files() && self.has_clients(role)
+    }
+
+    /// Returns whether the settings of another process have the address of `role`, as in
+    /// `${process.kafka.address}` or `localhost:9092`. Without a proxy, nothing else shows its use.
+    fn has_clients(&self, role: &RoleName) -> bool {
+        let processes = &self.manifest.processes;
+        let mut spellings = vec![format!("${{process.{role}.")];
+        spellings.extend(processes[role].fixed_port.map(|port| format!(":{port}")));
+        processes
+            .iter()
+            .filter(|(other, _)| *other != role)
+            .map(|(_, other)| &other.command)
+            .flat_map(|command| command.words.iter().chain(command.environment.values()))
+            .map(ToString::to_string)
+            .any(|setting| spellings.iter().any(|spelling| setting.contains(spelling)))
+    }
 }
 
 #[cfg(test)]

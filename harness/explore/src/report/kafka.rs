@@ -76,6 +76,7 @@ impl<'a> Suspects<'a> {
             .reasons
             .iter()
             .any(|reason| reason.id == ReasonId::Evicted);
+        // A background commit has passed the record before its work was done.
         let is_overtaken = test.awaits_acknowledgment && self.example.mark != Mark::Duplicated
             || shape == Some(Shape::AcknowledgedTooEarly)
                 && blamed.is_some_and(|call| call.kind == CallKind::Acknowledge);
@@ -89,15 +90,18 @@ impl<'a> Suspects<'a> {
                 .servers
                 .iter()
                 .any(|server| server.as_str() == test.site.owner());
+        // The first arm that applies decides, so the specific mistakes come first.
         let mistake = match shape {
             _ if is_overtaken && test.awaits_acknowledgment && test.messages > 1 => {
                 Mistake::CommittedPastRecord
             }
+            // The work was a record that was still in the producer's buffer.
             _ if (is_overtaken || has_replied) && self.next_write.is_some_and(is_produce) => {
                 return Some((Mistake::NoFlush, self.next_write?));
             }
             _ if is_overtaken => Mistake::CommittedBeforeWork,
             Some(Shape::NoTimeout) => return None,
+            // The consumer stopped polling while it backed off, and so lost its partition.
             _ if is_evicted && test.fault.fails_call() && self.example.mark == Mark::Duplicated => {
                 Mistake::SilentConsumer
             }
@@ -123,6 +127,7 @@ impl<'a> Suspects<'a> {
             None if is_lost && test.fault.hits_retries() && self.has_commit() => {
                 Mistake::CommittedAfterError
             }
+            // Without any commit, the successor starts at the end of the partition.
             None | Some(Shape::AcknowledgedTooEarly)
                 if test.fault == FaultKind::Kill && is_lost && !self.has_commit() =>
             {

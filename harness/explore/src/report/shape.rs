@@ -429,7 +429,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     fn cause_of_loss(&self) -> Option<Cause<'a>> {
         let is_retried = self.is_retried();
-        if let Some(removal) = self.removal().filter(|_| !is_retried) {
+        if let Some(removal) = self.removal()
+            && !is_retried
+        {
             let is_row = self.flow.databases.contains(&removal.call.dependency);
             let shape = if is_row {
                 Shape::MarkedTooEarly

@@ -262,6 +262,7 @@ impl Summary<'_> {
         let mut reports = Vec::new();
         for (name, kinds) in &coverage.jobs.explored {
             let is_own = |outcome: &&Outcome| kinds.contains(&outcome.test.kind);
+            // Every planned fault gets an entry, so that one without a result shows as untested.
             let mut marks: BTreeMap<FaultKind, Vec<Mark>> = self
                 .plan
                 .tests

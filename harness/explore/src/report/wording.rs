@@ -158,7 +158,9 @@ fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
         };
         return describe_fault(flow, test, more);
     }
-    if let Some(held) = flow.target(test).filter(|_| test.awaits_acknowledgment) {
+    if let Some(held) = flow.target(test)
+        && test.awaits_acknowledgment
+    {
         return format!(
             "`{}` dies during a slow {}",
             test.site.owner(),

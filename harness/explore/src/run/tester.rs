@@ -348,7 +348,10 @@ impl Tester {
             ..self.behavior.context.careful()
         };
         match self.attempt(test, &context, None, slot)? {
-            (_, Shortcut::Decisive) if may_leap => self.rerun(test, false, slot),
+            (_, Shortcut::Decisive) if may_leap => {
+                let may_leap = false;
+                self.rerun(test, may_leap, slot)
+            }
             (outcome, _) => Ok(outcome),
         }
     }
@@ -438,7 +441,9 @@ impl Tester {
                 }));
                 return Ok((outcome, shortcut));
             }
-            if let Some(point) = substitute(test, planned, &result.trace).filter(|_| is_missed) {
+            if let Some(point) = substitute(test, planned, &result.trace)
+                && is_missed
+            {
                 attempted.site = Site::Call(point.clone());
             }
             if request.keep != Keep::All {

@@ -254,7 +254,9 @@ impl<'a> Trial<'a> {
         result
             .assessment
             .add_check(&ended.check, self.test.is_some());
-        if let Some(Err(error)) = with_follow_up.filter(|_| result.assessment.is_empty()) {
+        if let Some(Err(error)) = with_follow_up
+            && result.assessment.is_empty()
+        {
             result.skip_follow_up(error);
         }
         if result.assessment.mark() == Mark::Survived {
@@ -441,7 +443,9 @@ impl<'a> Trial<'a> {
             recovered.allowances.doomed,
             Some(Doomed::PermanentError { .. })
         );
-        if let Some(workload) = with_follow_up.filter(|_| may_pass || is_refused) {
+        if let Some(workload) = with_follow_up
+            && (may_pass || is_refused)
+        {
             let followed_up = deployment.now();
             start.followed_up = Some(followed_up);
             is_blocked = self
@@ -700,7 +704,9 @@ impl<'a> Trial<'a> {
             Ok(final_state.is_some() || is_long)
         };
         let mut unfinished = deployment.watch(is_final).await?;
-        if let Some(reasons) = left_to_timers.filter(|_| final_state.is_none()) {
+        if let Some(reasons) = left_to_timers
+            && final_state.is_none()
+        {
             unfinished.get_or_insert(Unfinished {
                 reasons,
                 ..Unfinished::default()
@@ -737,9 +743,9 @@ impl<'a> Trial<'a> {
 
     /// Reports a wrong state at once, unless work is known to be on its way.
     fn suspect(&self, settled: &Settled<'_>) {
-        if let Some(test) = self
-            .test
-            .filter(|_| settled.is_idle() && !self.workload.has_late_work())
+        if let Some(test) = self.test
+            && settled.is_idle()
+            && !self.workload.has_late_work()
         {
             // The receiver is gone only if the run is over.
             let _ = self.suspicions.send(Suspicion {
@@ -756,11 +762,10 @@ impl<'a> Trial<'a> {
         settled: &mut Settled<'a>,
         start: &Start<'_>,
     ) -> Result<(), RehearsalError> {
-        if self.test.is_none()
-            || self.only_holds_calls()
-            || !settled.is_idle()
-            || settled.waits.iter().any(|wait| wait.passed == Passed::End)
-        {
+        // Only a failed call or a dead process leads to a retry.
+        let may_cause_retry = self.test.is_some() && !self.only_holds_calls();
+        let has_aged = settled.waits.iter().any(|wait| wait.passed == Passed::End);
+        if !may_cause_retry || !settled.is_idle() || has_aged {
             return Ok(());
         }
         // A correct test that reached its time limit has shown signs of an unfinished job.
@@ -792,7 +797,9 @@ impl<'a> Trial<'a> {
             (Age::Horizon, Stride::Fast) => Part::Horizon,
             (Age::Horizon, Stride::Careful) => Part::CarefulHorizon,
         });
-        if let Some(test) = self.test.filter(|_| age == Age::Horizon) {
+        if let Some(test) = self.test
+            && age == Age::Horizon
+        {
             timings.explain_horizon(test.to_string(), settled.doubt());
         }
         let awaits_recovery = age == Age::Horizon && !settled.is_finished();

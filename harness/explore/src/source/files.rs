@@ -95,11 +95,13 @@ impl Files {
             .clone()
     }
 
+    /// Decides whether a frame's file belongs to the application or to a library.
     fn find_owner(&self, file: &str) -> Owner {
         if let Some(owner) = self.go_owner(file) {
             return owner;
         }
         let path = self.root.join(file);
+        // The application itself may be installed as a package.
         if let Some((name, _)) = package(&path) {
             let simple = |name: &str| name.to_lowercase().replace('-', "_");
             let is_own = self
@@ -112,6 +114,8 @@ impl Files {
                 Owner::Package(name)
             };
         }
+        // A JVM frame has only the package path, so the file counts if exactly one source ends with
+        // it.
         if is_jvm_file(&path) {
             let all = self.jvm_sources.get_or_init(|| {
                 self.directories
@@ -143,6 +147,8 @@ impl Files {
         if inside.is_some() {
             return Owner::Application(path);
         }
+        // An image has the source under another prefix, such as `/app`, so look for the rest of the
+        // path.
         let ends = (1..=MAX_IMAGE_PREFIX)
             .map(|skipped| path.iter().skip(1 + skipped).collect::<PathBuf>());
         let mut copies = ends.flat_map(|end| {

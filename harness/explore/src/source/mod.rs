@@ -95,6 +95,7 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
             .cloned()
             .collect()
     };
+    // A call has one stack from each run. If the application's frames differ, no line is certain.
     let attributed: Vec<Option<Attributed<'_>>> = calls
         .iter()
         .map(|traced| {
@@ -133,20 +134,19 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
     let mut callbacks = HashSet::new();
     let source = |call: &Option<Attributed<'_>>| {
         let call = call.as_ref()?;
+        // An origin explains only the first call of a callback. Later ones may be the library's
+        // own.
         let is_first = call.stack.callback == 0 || callbacks.insert(call.stack.callback);
         let frame = match (call.own.is_empty(), origin(call)) {
             (false, _) if is_run_loop(call, &all, files) => {
-                return library(call, flow, files, true);
+                let is_complete = true;
+                return library(call, flow, files, is_complete);
             }
             (false, _) => distinguishing_frame(call, &all).cloned(),
             (true, Some(frame)) if !lasting.contains(&frame) => Some(frame).filter(|_| is_first),
             (true, origin) => {
-                return library(
-                    call,
-                    flow,
-                    files,
-                    origin.is_some() || call.stack.origin.is_none(),
-                );
+                let is_complete = origin.is_some() || call.stack.origin.is_none();
+                return library(call, flow, files, is_complete);
             }
         };
         frame
@@ -188,6 +188,7 @@ fn is_run_loop(call: &Attributed<'_>, all: &[&Attributed<'_>], files: &Files) ->
             .filter(|other| other.chain(0) == chain)
             .map(|other| other.traced)
     };
+    // One line of an application does not both take a job and, in another call, finish it.
     let receives_and_settles = direct().any(|traced| traced.receives && !traced.settles)
         && direct().any(|traced| traced.settles && !traced.receives);
     // The same line is further out, with frames of a library between it and the application's handler.
@@ -205,6 +206,7 @@ fn is_run_loop(call: &Attributed<'_>, all: &[&Attributed<'_>], files: &Files) ->
         .map(|traced| &traced.call)
         .collect::<HashSet<_>>()
         .len();
+    // The weaker signs count only if most calls of the process are under this line.
     let is_under_most = (inner + direct().count()) * 2 > all.len();
     let polls_and_works = different > 1
         && direct().any(|traced| !traced.is_work)

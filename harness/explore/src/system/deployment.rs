@@ -24,6 +24,7 @@ use crate::compare::{REPLIES, State};
 use crate::judge::classify::{Rejection, is_refusal, is_retryable};
 use crate::judge::finish::{
     MAX_STARTS, MIN_PAUSE, Pace, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
+    skipping_poll_interval,
 };
 use crate::judge::health::{StackTrace, workers};
 use crate::judge::horizon::Age;
@@ -270,7 +271,7 @@ impl Deployment {
             if self.now() >= deadline {
                 return false;
             }
-            self.pass(poll_interval(self.now() - started, false)).await;
+            self.pass(poll_interval(self.now() - started)).await;
         }
         true
     }
@@ -304,7 +305,8 @@ impl Deployment {
         pace: Pace,
         is_done: impl Fn() -> bool,
     ) -> bool {
-        let options = Age::Late.options(self.manifest(), pace, true, self.stride);
+        let is_idle = true;
+        let options = Age::Late.options(self.manifest(), pace, is_idle, self.stride);
         let max_stall = if self.is_skipping() {
             self.manifest().limits.idle
         } else {
@@ -664,7 +666,12 @@ impl Deployment {
             if unfinished.is_some() {
                 return Ok(unfinished);
             }
-            let interval = poll_interval(self.now() - latest, self.is_skipping());
+            let quiet = self.now() - latest;
+            let interval = if self.is_skipping() {
+                skipping_poll_interval(quiet)
+            } else {
+                poll_interval(quiet)
+            };
             self.pass(interval).await;
         }
     }

@@ -120,7 +120,7 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         }
     }
     if let Some(fault) = engine_fault(test, manifest, &Routine::default(), None)
-        .filter(|_| point.phase == Phase::Startup)
+        && point.phase == Phase::Startup
     {
         plan.arm(fault).expect("the fault names no message");
         let instance = None;
@@ -130,8 +130,12 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
 
 /// Removes `field` from `body`, or gives it a value of another type.
 fn damage_field(mut body: Value, field: &BadField) -> Value {
-    if let Some(fields) = body.as_object_mut()
-        && let Some(value) = fields.remove(&field.name).filter(|_| !field.is_missing)
+    let Some(fields) = body.as_object_mut() else {
+        return body;
+    };
+    let removed = fields.remove(&field.name);
+    if let Some(value) = removed
+        && !field.is_missing
     {
         let other = if value.is_string() {
             7.into()

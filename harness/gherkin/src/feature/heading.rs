@@ -56,9 +56,11 @@ pub(crate) fn find_misspelled(text: &FeatureText) -> Vec<(usize, &'static str)> 
     let mut candidate: Option<(usize, &'static str)> = None;
     for (number, line) in (1..).zip(text.lines_from(1)) {
         let line = line.trim();
+        // Only the English keywords are known here.
         if !is_english(line) {
             return Vec::new();
         }
+        // A doc string can contain any text.
         if let Some(fence) = open_fence {
             open_fence = Some(fence).filter(|fence| !line.starts_with(fence));
             continue;
@@ -70,7 +72,9 @@ pub(crate) fn find_misspelled(text: &FeatureText) -> Vec<(usize, &'static str)> 
         open_fence = fences.into_iter().find(|fence| line.starts_with(fence));
         let word = line.split_whitespace().next().unwrap_or_default();
         let is_step_or_row = STEP_KEYWORDS.contains(&word) || line.starts_with(['|', '*']);
-        if let Some(heading) = candidate.take().filter(|_| is_step_or_row) {
+        if let Some(heading) = candidate.take()
+            && is_step_or_row
+        {
             found.push(heading);
         }
         if !is_step_or_row && open_fence.is_none() {

@@ -425,7 +425,12 @@ fn approximate_expression(regex: &str) -> String {
     while let Some(c) = chars.next() {
         let in_capture = groups.last() == Some(&true);
         match c {
-            '\\' => expression.extend(chars.next().filter(|_| !in_capture)),
+            '\\' => {
+                let escaped = chars.next();
+                if !in_capture {
+                    expression.extend(escaped);
+                }
+            }
             '(' => {
                 let captures = !chars.as_str().starts_with("?:");
                 if !captures {

@@ -431,6 +431,7 @@ pub(super) fn search<W>(
         descriptions: HashMap::new(),
         patterns: HashMap::new(),
     };
+    // Rate every sentence of every step against the query.
     let mut rated = Vec::new();
     for (index, step) in library.steps.iter().enumerate() {
         if kind.is_none_or(|kind| step.allows(kind)) {
@@ -450,6 +451,8 @@ pub(super) fn search<W>(
         }
     }
     rated.sort_by(|one, other| other.0.total_cmp(&one.0));
+    // Then take the best ones. A suggestion for a line must be closer to the best than an entry of
+    // a list.
     let min_share = kind.map_or(MIN_SHARE_IN_LIST, |_| MIN_SHARE_OF_BEST);
     let mut found: Vec<(f64, &String, Suggestion)> = Vec::new();
     let essentials = Essentials::new(library, &search.query.words);
@@ -458,6 +461,8 @@ pub(super) fn search<W>(
         if score < MIN_SCORE.max(best * min_share) || found.len() == MAX_RESULTS {
             break;
         }
+        // A step appears once, or twice if the same expression has a second reading that is nearly
+        // as good.
         let is_repeat = match &*found
             .iter()
             .filter(|(.., earlier)| earlier.step == step)

@@ -172,7 +172,9 @@ pub(super) fn add_stages(
         return (added, false);
     }
     added.push(format!("terminal: {value}"));
-    if let Some(total) = proposed.total.filter(|_| !editor.has(&["totals"])) {
+    if let Some(total) = proposed.total
+        && !editor.has(&["totals"])
+    {
         let comment =
             "Checks that the database agrees with the calls that the proxy observed.".to_owned();
         let value = format!("{}: {}", total.key, total.value);

@@ -77,7 +77,9 @@ fn route_yaml(method: &str, path: &str, headers: Vec<Option<String>>) -> String 
     let mut parts = vec![format!("on: {}", request_yaml(method, path))];
     // The route is idempotent only if every request has such a header.
     let headers: Option<Vec<String>> = headers.into_iter().collect();
-    if let Some([header, ..]) = headers.as_deref().filter(|_| !http::is_read_only(method)) {
+    if let Some([header, ..]) = headers.as_deref()
+        && !http::is_read_only(method)
+    {
         parts.push(format!("idempotency: {{ header: {header} }}"));
     }
     let reply = match method {

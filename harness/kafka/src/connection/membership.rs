@@ -167,10 +167,8 @@ impl Joiner {
             last_seen: cluster.time.now(),
             must_revoke: false,
         };
-        if let Some(assignor) = request
-            .protocols
-            .first()
-            .filter(|_| &request.protocol_type == "consumer")
+        if let Some(assignor) = request.protocols.first()
+            && &request.protocol_type == "consumer"
         {
             let subscription: ConsumerProtocolSubscription = decode_embedded(&assignor.metadata);
             subscribe(
@@ -314,6 +312,7 @@ pub(super) async fn consumer_heartbeat(
         .map(|topic| topic.to_string())
         .collect();
     subscribe(link, group, topics).await?;
+    // A member that reports no partitions has given up those that it had.
     if request.member_epoch == JOIN_EPOCH {
         admit(link, &member).await?;
     } else if request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
@@ -324,12 +323,14 @@ pub(super) async fn consumer_heartbeat(
     if response.error_code != 0 {
         return link.respond(&response).await;
     }
+    // An empty assignment makes the client give up its partitions.
     if cluster.state().groups.must_revoke(group, &member.id) {
         response.assignment = Some(Assignment::default());
     }
     if request.member_epoch == LEAVE_EPOCH {
         remove(link, group, &member.id);
     } else if request.member_epoch == JOIN_EPOCH {
+        // Older clients leave it to the broker to choose their ID.
         member.id = response
             .member_id
             .as_deref()

@@ -363,7 +363,8 @@ pub(super) async fn init_producer(
             began: None,
         };
         cluster.update(|state| {
-            state.ledger.end_transaction(id, false);
+            let is_commit = false;
+            state.ledger.end_transaction(id, is_commit);
             state.producers.insert(id.to_string(), producer);
         });
     }

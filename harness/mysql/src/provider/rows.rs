@@ -110,7 +110,9 @@ fn literal(value: Option<&str>, kind: &str, shift: Shift) -> String {
         return "null".to_owned();
     };
     let quote = |text: &str| format!("'{}'", text.replace('\\', r"\\").replace('\'', "''"));
-    if let Some(digits) = value.strip_prefix(r"\x").filter(|_| is_binary(kind)) {
+    if let Some(digits) = value.strip_prefix(r"\x")
+        && is_binary(kind)
+    {
         return format!("unhex({})", quote(digits));
     }
     let value = quote(value);

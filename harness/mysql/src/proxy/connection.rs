@@ -222,7 +222,8 @@ impl Connection {
             ReplyAction::Disconnect(mode) => Err(End::Fault(mode)),
             ReplyAction::Replace(reply) => {
                 end?;
-                self.respond(&reply, false).await
+                let is_commit = false;
+                self.respond(&reply, is_commit).await
             }
         }
     }

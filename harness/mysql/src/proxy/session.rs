@@ -323,7 +323,9 @@ impl Session {
         if payload[0] == command::RESET_CONNECTION {
             self.prepared.clear();
         }
-        if let Some(status) = status.filter(|_| reply.error.is_some()) {
+        if let Some(status) = status
+            && reply.error.is_some()
+        {
             // DDL has committed before it failed. Any other error can only end a transaction by
             // rolling it back, as a deadlock does.
             let has_committed = steps
@@ -341,6 +343,7 @@ impl Session {
         (reply, summary)
     }
 
+    /// Records a statement that has succeeded, with the tag that PostgreSQL would give it.
     fn complete(
         &mut self,
         execution: Execution,
@@ -349,6 +352,7 @@ impl Session {
         reply: &mut SqlReply,
     ) {
         let statement = &execution.statement;
+        // MySQL commits the open transaction before DDL and before `BEGIN`.
         if class == Class::Committing || execution.kind == StatementKind::Begin {
             let commit = Execution::new(
                 Statement::new("commit", Vec::new()),
@@ -364,6 +368,7 @@ impl Session {
                 .iter()
                 .any(|literal| literal.to_lowercase().contains("ansi"));
         }
+        // These engines have no transactions.
         let engines = ["myisam", "aria", "memory", "csv", "archive"];
         if class != Class::Plain && engines.iter().any(|engine| has_word(statement, engine)) {
             self.has_other_engines.store(true, Ordering::Relaxed);

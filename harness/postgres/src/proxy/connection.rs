@@ -705,7 +705,8 @@ impl PgConnection {
         let failed = self.session.skipping;
         let open = self.session.transaction.status() == TransactionStatus::Open;
         if (open || round_trip.end == SegmentEnd::Flush) && !failed {
-            self.abort(round_trip.end, false).await?;
+            let rollback = false;
+            self.abort(round_trip.end, rollback).await?;
         }
         self.deliver_error(round_trip, reply).await
     }

@@ -28,7 +28,7 @@ use super::image::{self, Image};
 use super::launcher::{Channel, Launcher};
 use super::output::{Copied, spawn_copy};
 use super::pause::PauseContainer;
-use crate::child::{Child, Control, ProcessSpec, ProcessState, Shared, StartError};
+use crate::child::{Child, Control, ProcessSpec, ProcessState, Recipient, Shared, StartError};
 use crate::driver::ContainerSettings;
 use crate::exit::ExitOutcome;
 use crate::kernel;
@@ -297,7 +297,7 @@ struct ContainerControl {
 }
 
 impl Control for ContainerControl {
-    fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno> {
+    fn deliver(&self, signal: Signal, recipient: Recipient) -> Result<(), Errno> {
         let Some(process) = &self.process else {
             return self.signal_via_engine(signal);
         };
@@ -309,7 +309,7 @@ impl Control for ContainerControl {
         if signal == Signal::SIGSTOP {
             return self.stop(process);
         }
-        if group || signal == Signal::SIGCONT {
+        if recipient == Recipient::Group || signal == Signal::SIGCONT {
             for pid in procfs::tree(process.pid) {
                 if pid != process.pid {
                     let _ = kill(pid, signal);

@@ -11,11 +11,18 @@ use tokio_util::sync::CancellationToken;
 #[derive(Clone)]
 pub struct ListenerControl(Arc<Shared>);
 
+/// What a listener does with new connections.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Accepting,
+    Refusing,
+}
+
 struct Shared {
-    /// Whether the listener should refuse connections.
-    should_refuse: watch::Sender<bool>,
-    /// Whether the listener currently refuses connections.
-    is_refusing: watch::Sender<bool>,
+    /// The mode that the listener should be in.
+    requested: watch::Sender<Mode>,
+    /// The mode that the listener is in.
+    applied: watch::Sender<Mode>,
     /// Cancelled when the listener stops permanently.
     stopped: CancellationToken,
     connections: Mutex<BTreeMap<ConnectionId, ConnectionTokens>>,
@@ -36,8 +43,8 @@ pub(super) struct ConnectionGuard {
 impl Default for ListenerControl {
     fn default() -> Self {
         Self(Arc::new(Shared {
-            should_refuse: watch::Sender::new(false),
-            is_refusing: watch::Sender::new(false),
+            requested: watch::Sender::new(Mode::Accepting),
+            applied: watch::Sender::new(Mode::Accepting),
             stopped: CancellationToken::new(),
             connections: Mutex::default(),
         }))
@@ -48,19 +55,24 @@ impl ListenerControl {
     /// Makes the operating system refuse new connections, and waits until that takes effect.
     /// Existing connections stay open.
     pub async fn refuse(&self) {
-        self.set_refusing(true);
-        self.wait_until_applied(true).await;
+        self.0.requested.send_replace(Mode::Refusing);
+        self.wait_until_applied(Mode::Refusing).await;
     }
 
     /// Resumes accepting connections at the same address, and waits until that takes effect.
     pub async fn accept(&self) {
-        self.set_refusing(false);
-        self.wait_until_applied(false).await;
+        self.0.requested.send_replace(Mode::Accepting);
+        self.wait_until_applied(Mode::Accepting).await;
     }
 
     /// Like [`Self::refuse`] or [`Self::accept`], but does not wait.
     pub fn set_refusing(&self, refusing: bool) {
-        self.0.should_refuse.send_replace(refusing);
+        let mode = if refusing {
+            Mode::Refusing
+        } else {
+            Mode::Accepting
+        };
+        self.0.requested.send_replace(mode);
     }
 
     /// Resets all current connections. The client sees a reset, and the dependency sees a normal
@@ -74,24 +86,24 @@ impl ListenerControl {
         }
     }
 
-    pub(super) async fn wait_for_request(&self, refusing: bool) {
+    pub(super) async fn wait_for_request(&self, mode: Mode) {
         // The sender lives in `self`, so waiting cannot fail.
         let _ = self
             .0
-            .should_refuse
+            .requested
             .subscribe()
-            .wait_for(|value| *value == refusing)
+            .wait_for(|value| *value == mode)
             .await;
     }
 
-    pub(super) fn confirm_refusing(&self, refusing: bool) {
-        self.0.is_refusing.send_replace(refusing);
+    pub(super) fn confirm(&self, mode: Mode) {
+        self.0.applied.send_replace(mode);
     }
 
-    async fn wait_until_applied(&self, refusing: bool) {
-        let mut receiver = self.0.is_refusing.subscribe();
+    async fn wait_until_applied(&self, mode: Mode) {
+        let mut receiver = self.0.applied.subscribe();
         tokio::select! {
-            _ = receiver.wait_for(|value| *value == refusing) => {}
+            _ = receiver.wait_for(|value| *value == mode) => {}
             () = self.0.stopped.cancelled() => {}
         }
     }

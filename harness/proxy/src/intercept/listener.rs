@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::control::ListenerControl;
+use super::control::{ListenerControl, Mode};
 use super::drain::drain;
 use super::{Gate, Interceptor, ProxyEvent};
 use crate::call::{Call, Request};
@@ -329,7 +329,7 @@ where
             // The request is polled first, so that a stream of new clients cannot delay an outage.
             tokio::select! {
                 biased;
-                () = self.control.wait_for_request(true) => {
+                () = self.control.wait_for_request(Mode::Refusing) => {
                     let Some(reopened) = self.refuse(listener).await else { return };
                     listener = reopened;
                 }
@@ -355,10 +355,10 @@ where
             // A child that was just forked holds the old listener until its `exec`, and needs the CPU for that.
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         };
-        self.control.confirm_refusing(true);
-        self.control.wait_for_request(false).await;
+        self.control.confirm(Mode::Refusing);
+        self.control.wait_for_request(Mode::Accepting).await;
         let listener = bound.listen(BACKLOG).ok()?;
-        self.control.confirm_refusing(false);
+        self.control.confirm(Mode::Accepting);
         Some(listener)
     }
 

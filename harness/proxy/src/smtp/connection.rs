@@ -81,7 +81,9 @@ pub(super) async fn serve(
 impl Connection {
     async fn run(&mut self) -> Result<std::convert::Infallible, End> {
         let is_implicit = self.context.proxy.tls.is_implicit;
-        if let Some(authority) = self.authority.clone().filter(|_| is_implicit) {
+        if let Some(authority) = self.authority.clone()
+            && is_implicit
+        {
             self.accept_tls(&authority).await?;
         }
         self.respond("220 rehearsal ESMTP").await?;

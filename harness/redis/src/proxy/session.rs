@@ -86,6 +86,7 @@ impl Session {
     pub(super) fn on_reply(&mut self, command: &Command, sent: &Bytes, reply: &RespValue) {
         let failed = matches!(reply, RespValue::Error(_));
         match command.name.as_str() {
+            // `EXEC` ends the transaction even if it fails.
             "EXEC" | "DISCARD" | "RESET" if !failed || command.name == "EXEC" => {
                 self.close_transaction();
                 if command.name == "RESET" {
@@ -97,6 +98,7 @@ impl Session {
                 self.transaction_bytes.extend_from_slice(sent);
                 self.transaction_replies = 1;
             }
+            // Inside a transaction, `SELECT` and `UNWATCH` are only queued, like any other command.
             "SELECT" if self.queued.is_none() && !failed => {
                 let number = command
                     .uppercase_argument(0)
@@ -120,6 +122,7 @@ impl Session {
                     self.transaction_bytes.extend_from_slice(sent);
                     self.transaction_replies += 1;
                 } else if failed && !matches!(command.name.as_str(), "MULTI" | "WATCH") {
+                    // Redis will refuse the `EXEC`. Only a misplaced `MULTI` or `WATCH` is forgiven.
                     self.aborted = true;
                 }
             }

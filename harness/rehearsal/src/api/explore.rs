@@ -203,7 +203,8 @@ impl Exploration {
             Err(error) => return Self::invalid(error.to_string()),
         };
         let started = Instant::now();
-        let run = test_target::new_run(target, suite.system(), false);
+        let is_complete = false;
+        let run = test_target::new_run(target, suite.system(), is_complete);
         let point = std::env::var(POINT_VARIABLE)
             .ok()
             .filter(|id| !id.is_empty());

@@ -148,8 +148,8 @@ impl Rehearsal {
             let last = live.last();
             let (entries, truncation) =
                 history::read_partial(live.path()).map_err(StepError::harness_error)?;
-            if let Some(truncation) =
-                truncation.filter(|_| entries.last().is_none_or(|entry| entry.seq < last))
+            if let Some(truncation) = truncation
+                && entries.last().is_none_or(|entry| entry.seq < last)
             {
                 return Err(StepError::harness_error(truncation));
             }

@@ -74,7 +74,8 @@ fn parse_failure(
     frequency: Frequency,
 ) -> Result<Fault, StepError> {
     let effect = Effect::ErrorReply(status.to_string());
-    let outage = unconditional_outage(manifest, service, effect, true)?;
+    let is_status = true;
+    let outage = unconditional_outage(manifest, service, effect, is_status)?;
     let mut fault = frequency.fault(outage.effect, outage.scope.point, target);
     // An outage affects every call until it ends, so the frequency becomes its end.
     match std::mem::replace(&mut fault.scope.times, Times::Every) {

@@ -233,7 +233,9 @@ fn try_run<P: Project>(
         progress.record(running.len(), explored);
     }
     progress.end(filtered_out).map_err(write_error)?;
-    if let Some(result) = result.filter(|_| target.ci.as_ref().is_some_and(|ci| ci.annotations)) {
+    if let Some(result) = result
+        && target.ci.as_ref().is_some_and(|ci| ci.annotations)
+    {
         annotate(&result, out).map_err(|report| (Exit::HarnessError, report))?;
     }
     match report_error {

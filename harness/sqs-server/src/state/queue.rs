@@ -536,7 +536,9 @@ impl Queue {
 
     /// Records the deliveries of a receive attempt.
     pub(super) fn remember_attempt(&mut self, id: String, deliveries: &[Delivery], now: Timestamp) {
-        if let Some(fifo) = self.fifo.as_mut().filter(|_| !deliveries.is_empty()) {
+        if let Some(fifo) = self.fifo.as_mut()
+            && !deliveries.is_empty()
+        {
             let receipts = deliveries.iter().map(|delivery| delivery.receipt);
             fifo.remember_attempt(id, receipts.collect(), now);
         }

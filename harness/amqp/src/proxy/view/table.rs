@@ -22,6 +22,12 @@ pub(super) enum MessageState {
     Gone,
 }
 
+#[derive(Clone, Copy)]
+enum IndexUpdate {
+    Insert,
+    Remove,
+}
+
 impl MessageState {
     const KINDS: u8 = 4;
 
@@ -103,14 +109,14 @@ impl MessageTable {
             unconfirmed: false,
             fingerprint: message.fingerprint(),
         });
-        self.update_indexes(index, true);
+        self.update_indexes(index, IndexUpdate::Insert);
         index
     }
 
     /// Modifies a message with `apply` and updates the indexes. If `apply` replaces the `message`
     /// field, the new value must have the same fingerprint.
     pub(super) fn update(&mut self, index: usize, apply: impl FnOnce(&mut QueuedMessage)) {
-        self.update_indexes(index, false);
+        self.update_indexes(index, IndexUpdate::Remove);
         let queued = &mut self.messages[index];
         apply(queued);
         // Drop the body to save memory. `find_by_body` takes the body as a `&str`, so it can put a
@@ -121,11 +127,10 @@ impl MessageTable {
         {
             queued.message = replace_body(&queued.message, Bytes::new());
         }
-        self.update_indexes(index, true);
+        self.update_indexes(index, IndexUpdate::Insert);
     }
 
-    /// Adds a message to the indexes, or removes it if `insert` is `false`.
-    fn update_indexes(&mut self, index: usize, insert: bool) {
+    fn update_indexes(&mut self, index: usize, update: IndexUpdate) {
         let queued = &self.messages[index];
         let entry = self.counts.entry(queued.queue.clone());
         let key = (
@@ -135,7 +140,10 @@ impl MessageTable {
             index,
         );
         let totals = entry.or_default();
-        let count = |count: &mut usize| *count = if insert { *count + 1 } else { *count - 1 };
+        let count = |count: &mut usize| match update {
+            IndexUpdate::Insert => *count += 1,
+            IndexUpdate::Remove => *count -= 1,
+        };
         match queued.state {
             MessageState::Fresh | MessageState::Requeued => {
                 count(&mut totals.waiting);
@@ -146,11 +154,10 @@ impl MessageTable {
             MessageState::InFlight(_) => count(&mut totals.in_flight),
             MessageState::Gone => {}
         }
-        if insert {
-            self.sorted.insert(key);
-        } else {
-            self.sorted.remove(&key);
-        }
+        match update {
+            IndexUpdate::Insert => self.sorted.insert(key),
+            IndexUpdate::Remove => self.sorted.remove(&key),
+        };
     }
 
     /// Finds the messages with this fingerprint, groups them by queue and state, and returns the

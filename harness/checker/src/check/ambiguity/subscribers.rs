@@ -211,6 +211,7 @@ impl Job<'_> {
         if self.receivers(own).next().is_none() {
             return false;
         }
+        // The copy for a declared subscriber is in that subscriber's account, not in the shared one.
         let is_subscribed = self.shared.sent.get(other.message_id).is_none();
         if own.call == other.call {
             let has_finished = self
@@ -218,10 +219,13 @@ impl Job<'_> {
                 .terminals
                 .iter()
                 .any(|(at, _)| *at < deletion.started_at);
+            // One call has fanned the job out. A single terminal state is enough only if nothing
+            // reads the other copy, and this branch finishes the job.
             return is_subscribed
                 || self.receivers(other).next().is_some()
                 || !(has_finished || self.can_finish(own));
         }
+        // A receiver that passes the job on is a step of a pipeline, and needs no end of its own.
         let continues = self.shared.parked_at.is_some()
             || self.hops.is_forwarded(self.message, self.account, deletion)
             || self
@@ -234,6 +238,7 @@ impl Job<'_> {
             matches!(self.evidence.at(*at), Some(Event::Stage { incarnation, .. })
                 if *at > other.at && self.receivers(other).any(|process| *process == incarnation.role))
         };
+        // This branch just ends, and only the other one has finished the job.
         !continues
             && !self.can_finish(own)
             && self.shared.terminals.iter().any(is_by_other_receiver)

@@ -23,6 +23,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     else {
         return Vec::new();
     };
+    // A job that was fanned out is also finished once every subscriber has finished its copy.
     let is_finished = |view: &SubscriberAccount<'_>| {
         let subscribers = || ledger.subscriber_accounts_of(view.message).skip(1);
         let has_received =
@@ -47,6 +48,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .sum();
     let finished_count = i64::try_from(finished_count).unwrap_or(i64::MAX);
     let (_, remaining) = ledger.remaining_queue_messages();
+    // The queue only reports a count. Even if every other remaining message is a dead letter, this
+    // many belong to finished jobs.
     let certain = (dead_letters - (remaining - finished_count)).min(finished_count);
     if certain <= 0 {
         return Vec::new();

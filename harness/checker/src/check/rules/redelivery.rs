@@ -142,7 +142,8 @@ impl<'e> Tracker<'e> {
                 message: Some(message),
                 ..
             } => {
-                self.record_use(message, incarnation, entry.seq, false);
+                let sets_timeout = false;
+                self.record_use(message, incarnation, entry.seq, sets_timeout);
             }
             Event::Receiving { incarnation, .. } => {
                 self.last_polls.insert(incarnation, entry.seq);
@@ -185,7 +186,9 @@ impl<'e> Tracker<'e> {
                 if *wrote || !ok || transaction.is_some() {
                     self.table_reads.remove(call);
                 }
-                if let Some((_, process)) = self.callers.get(call).filter(|_| !ok) {
+                if let Some((_, process)) = self.callers.get(call)
+                    && !ok
+                {
                     self.last_failures.insert(process, entry.seq);
                 }
             }
@@ -275,8 +278,11 @@ impl<'e> Tracker<'e> {
             return;
         };
         let message_id = &delivery.message_id;
-        if let Some(earlier) = self.holds.remove(message_id.as_str())
-            && (earlier.lease_expired || self.table.in_flight(message_id).is_some())
+        let earlier = self.holds.remove(message_id.as_str());
+        let is_in_flight = self.table.in_flight(message_id).is_some();
+        // A redelivery after a disturbance, or from another queue, is not the owner's doing.
+        if let Some(earlier) = earlier
+            && (earlier.lease_expired || is_in_flight)
             && earlier.delivery.queue == delivery.queue
             && !self.disturbance.has_occurred_since(earlier.polled_at)
         {

@@ -48,7 +48,9 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             .order
             .iter()
             .any(|order| order.after == *stage);
-        if let Some(message) = message.as_ref().filter(|_| is_prerequisite) {
+        if let Some(message) = message.as_ref()
+            && is_prerequisite
+        {
             reached.insert((stage, message));
         }
     }

@@ -65,7 +65,9 @@ pub(super) fn record(
     let lacks_workload = completed
         .as_ref()
         .is_ok_and(|(manifest, _)| !manifest.messages.can_be_submitted());
-    if let Some(problems) = problems.filter(|_| !(is_explorable && lacks_workload)) {
+    if let Some(problems) = problems
+        && !(is_explorable && lacks_workload)
+    {
         let verdict = if is_explorable {
             "`explore` can use the manifest, but a scenario may not pass"
         } else {

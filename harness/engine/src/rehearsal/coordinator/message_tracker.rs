@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::{Event, OtherJob};
 use rehearsal_core::ids::{Caller, DependencyName, MessageName};
+use rehearsal_core::iter::sole;
 use rehearsal_proxy::call::{IdCandidate, MessageContent};
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use rehearsal_proxy::intercept::{Call, Reply};
@@ -153,6 +154,8 @@ impl MessageTracker {
             .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
         let searched = self.searched_ids(dependency, job.as_ref(), performed);
         let mut found = self.messages_in(dependency, &searched).into_iter();
+        // Without a known job ID, take a message whose ID is in the request, or else that of its
+        // sender.
         let message = message.or_else(|| found.next()).or_else(|| {
             let correlator = &mut self.shared.state().correlator;
             let sender = correlator.take_anonymous_request(dependency, &performed.request.body);
@@ -201,6 +204,7 @@ impl MessageTracker {
             digest: (!searched.is_empty()).then(|| performed.digest().into()),
             status: performed.status,
         });
+        // The ID may become known later, for example if the API has not replied yet.
         if let Some(job) = uncorrelated {
             state
                 .correlator
@@ -362,10 +366,9 @@ impl MessageTracker {
         let mut candidates = candidates.into_iter();
         match (candidates.next(), candidates.next()) {
             (Some(one), None) => Some(one),
-            (None, _) => state.journal.read(|model| {
-                let all = model.submitting();
-                all.first().filter(|_| all.len() == 1).cloned()
-            }),
+            (None, _) => state
+                .journal
+                .read(|model| sole(model.submitting()).cloned()),
             _ => None,
         }
     }

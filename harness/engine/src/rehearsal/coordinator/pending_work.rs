@@ -34,13 +34,15 @@ impl PendingWorkTracker {
 
     /// Returns the reasons why the system is not idle.
     pub(crate) fn reasons(&self, starting: &[String]) -> Vec<Reason> {
-        self.collect_reasons(starting, false)
+        let is_paused = false;
+        self.collect_reasons(starting, is_paused)
     }
 
     /// Like [`Self::reasons`], but for a system whose consumers are paused. These consumers are not
     /// expected to poll.
     pub(crate) fn reasons_while_paused(&self, starting: &[String]) -> Vec<Reason> {
-        self.collect_reasons(starting, true)
+        let is_paused = true;
+        self.collect_reasons(starting, is_paused)
     }
 
     fn collect_reasons(&self, starting: &[String], is_paused: bool) -> Vec<Reason> {

@@ -173,6 +173,8 @@ impl Survey {
         if self.surveyed_process(call).is_none() {
             return;
         }
+        // A reply such as `NOSCRIPT` is not a crash point. The call counts when the client sends it
+        // again.
         if reply
             .response()
             .is_some_and(ProtocolResponse::asks_to_resend)
@@ -192,6 +194,8 @@ impl Survey {
         };
         let is_awaited = call.request.inner().is_awaited();
         let wrote = call.wrote(reply);
+        // The reply does not show what a service or a server-side script has changed, so both
+        // count.
         let is_durable = kind == ReplyKind::Messages
             || is_durable_change(call, reply)
             || call.request.inner().is_service_request()

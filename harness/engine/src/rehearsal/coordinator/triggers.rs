@@ -59,11 +59,14 @@ impl Triggers {
         let awaited = Awaited::new(&mut self.shared.state(), &call.caller, side);
         let is_awaited = |stage: &StageName| awaited.any_stage || awaited.stages.contains(stage);
         let is_bound_here = |stage: &Stage| matches!(&stage.trigger, StageTrigger::Call { side: at, .. } if *at == side);
+        // Matching is costly, so it covers only the stages that are recorded on this side of the
+        // call, and those that a fault waits for.
         let is_relevant =
             |name: &StageName, stage: &Stage| is_bound_here(stage) || is_awaited(name);
         let mut hits = stage::hits(manifest, call, reply, queues, is_relevant);
         let stages = hits.iter().filter(|hit| is_awaited(&hit.stage));
         let mut targets: Vec<Target> = stages.cloned().map(Target::Stage).collect();
+        // A fault can target the other side of a stage's call, but the stage is recorded only once.
         hits.retain(|hit| is_bound_here(&manifest.stages[&hit.stage]));
         if let Some(reply) = reply.filter(|reply| reply.took_effect()) {
             hits.extend(self.watched_hits(call, reply));

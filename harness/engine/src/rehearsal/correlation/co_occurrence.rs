@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::MessageName;
+use rehearsal_core::iter::sole;
 
 use super::aliases::Aliases;
 
@@ -22,7 +23,7 @@ impl CoOccurrences {
         if messages.is_empty() {
             return;
         }
-        let sole = messages.first().filter(|_| messages.len() == 1);
+        let sole = sole(&messages);
         for value in values {
             if !value.is_empty() && aliases.get(value).is_none() {
                 let neighbor = self.0.entry(value.clone()).or_insert_with(|| sole.cloned());

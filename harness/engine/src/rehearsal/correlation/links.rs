@@ -9,6 +9,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use rehearsal_core::ids::MessageName;
+use rehearsal_core::iter::sole;
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_proxy::call::{IdCandidate, is_distinctive};
 
@@ -64,15 +65,17 @@ impl Links {
     /// likely to be shared than any other value, so it takes precedence.
     pub(super) fn message(&self, ids: &[IdCandidate]) -> Option<MessageName> {
         let found = |links: &'_ KnownIds| -> BTreeSet<MessageName> {
-            let ids = ids.iter().filter(|_| !links.is_empty());
-            let messages = ids.flat_map(|id| identified_messages(links, id));
+            if links.is_empty() {
+                return BTreeSet::new();
+            }
+            let messages = ids.iter().flat_map(|id| identified_messages(links, id));
             messages.cloned().collect()
         };
         let mut messages = found(&self.returned);
         if messages.is_empty() {
             messages = found(&self.sent);
         }
-        messages.pop_first().filter(|_| messages.is_empty())
+        sole(messages)
     }
 }
 

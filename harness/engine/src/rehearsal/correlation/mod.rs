@@ -65,6 +65,7 @@ use std::sync::Arc;
 use indexmap::IndexSet;
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{CallId, Caller, DependencyName, Incarnation, MessageName, StageName};
+use rehearsal_core::iter::sole;
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{Manifest, Stage};
 use rehearsal_proxy::call::{
@@ -442,11 +443,10 @@ impl Correlator {
             .messages
             .are_submitted_to(process.role.as_str())
             || !is_consumer;
-        self.journal.read(|model| {
-            let submitting = model.submitting();
-            let sole = submitting.first().filter(|_| submitting.len() == 1);
-            sole.filter(|_| accepts).cloned()
-        })
+        if !accepts {
+            return None;
+        }
+        self.journal.read(|model| sole(model.submitting()).cloned())
     }
 
     /// Returns the message to which the generated IDs among `ids` are linked.
@@ -531,9 +531,7 @@ impl Correlator {
         let of_call = subjects
             .iter()
             .flat_map(|subject| subject.ids.iter().chain(&*subject.inherited));
-        let mut of_call = self.aliases.messages(of_call);
-        let of_call = of_call.pop_first().filter(|_| of_call.is_empty());
-        of_call
+        sole(self.aliases.messages(of_call))
             .or_else(|| self.links.message(ids))
             .or_else(|| self.current_message(&call.caller))
     }
@@ -662,8 +660,7 @@ impl Correlator {
                 .filter(|(_, request)| request.dependency == *dependency)
         };
         let equal = to_service().rfind(|(_, request)| request.content == body);
-        let only = to_service().next().filter(|_| to_service().count() == 1);
-        let (index, _) = equal.or(only)?;
+        let (index, _) = equal.or(sole(to_service()))?;
         requests.remove(index).message
     }
 

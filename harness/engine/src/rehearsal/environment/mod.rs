@@ -226,7 +226,8 @@ impl Environment {
         if restored.is_ok() {
             return Ok(self.servers.save_prepared().await?);
         }
-        let mut redirects = Redirects::new(&self.network, false)?;
+        let has_stacks = false;
+        let mut redirects = Redirects::new(&self.network, has_stacks)?;
         if cache.is_ok() {
             // A cache entry is valid only while the files that the commands used stay the same.
             redirects.note_files();
@@ -413,7 +414,8 @@ impl Environment {
             {
                 template.create().await?;
                 let log = format!("prepare-{}.log", provision_request.number);
-                let redirects = Redirects::new(&self.network, false)?;
+                let has_stacks = false;
+                let redirects = Redirects::new(&self.network, has_stacks)?;
                 self.preparation()
                     .run(Some(&*template), &redirects, &log)
                     .await?;

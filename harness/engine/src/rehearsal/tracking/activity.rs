@@ -9,6 +9,9 @@
 //! SQL statement. The harness treats a statement as a poll if the same statement has claimed rows
 //! before. It also does so if the consumer repeats the statement with no effect in between.
 //! Statements that differ only in their literals, such as the current time, are the same statement.
+//!
+//! Some consumers do not poll while they are idle. They subscribe to a pub/sub channel, and poll when
+//! a message on it, a *notice*, announces a job.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -38,7 +41,7 @@ pub(crate) struct Activity {
     ready: BTreeSet<Incarnation>,
     /// The consumers that have subscribed to a channel of the dependency that makes them ready.
     subscribed: BTreeSet<Incarnation>,
-    /// Those of them that did not poll afterwards.
+    /// The subscribers that were declared ready without a poll, because they wait for a notice.
     waiting_for_notice: BTreeSet<Incarnation>,
     /// The latest tick of each timer in each process. A timer is identified by its index in the
     /// manifest's `background` list.
@@ -70,7 +73,8 @@ impl Activity {
 
     /// Records a call whose history entry has the sequence number `began`.
     pub(crate) fn record_call(&mut self, call: &Call, began: u64) {
-        self.record_table_poll(call, began);
+        // This comes first, because `record_work` must know whether the call is a poll.
+        self.record_statement(call, began);
         self.record_work(call);
         self.record_ticks(call, began);
     }
@@ -235,66 +239,61 @@ impl Activity {
         }
     }
 
-    /// Records `call` as a poll if it appears to poll a table that serves as a queue.
-    fn record_table_poll(&mut self, call: &Call, began: u64) {
-        let Some(incarnation) = call.caller.incarnation().filter(|_| self.claims_rows(call)) else {
+    /// Records a statement by the consumer of a queue table. It can show that the consumer is ready,
+    /// and it can be a poll.
+    fn record_statement(&mut self, call: &Call, began: u64) {
+        let manifest = Arc::clone(&self.manifest);
+        let Some(consumer) = call.caller.incarnation() else {
             return;
         };
-        let Some(process) = self.manifest.processes.get(&incarnation.role) else {
+        let Some(process) = manifest.processes.get(&consumer.role) else {
             return;
         };
-        let consumed: Vec<&String> = process
+        let tables: Vec<&String> = process
             .consumes
             .iter()
             .filter(|(owner, _)| *owner == call.dependency)
             .map(|(_, queue)| queue)
             .collect();
-        if consumed.is_empty() {
+        if tables.is_empty() || !self.is_to_database(call) {
             return;
         }
         let Some(text) = call.request.inner().query_text() else {
             return;
         };
-        // A pool repeats this for each of its connections, long before the first poll.
-        if text
-            .get(..4)
-            .is_some_and(|verb| verb.eq_ignore_ascii_case("set "))
-        {
+        // A pool repeats `SET` for each of its connections, long before the first poll.
+        if starts_with_keyword(&text, "set ") {
             return;
         }
-        let text_digest = digest(&text);
-        let claims = (call.dependency.clone(), text_digest);
-        let claims = self.claim_statements.texts.contains(&claims);
+        let statement = digest(&text);
+        let has_claimed_rows = self.claim_statements.contains(&call.dependency, statement);
         if self.last_statements.len() >= MAX_TEXTS {
             self.last_statements.clear();
         }
-        // `LISTEN` shows that the consumer is ready, because it will poll as soon as PostgreSQL
-        // wakes it up.
-        let listens = text.trim_start().to_lowercase().starts_with("listen");
-        let key = (incarnation.clone(), call.dependency.clone(), text_digest);
-        let before = self.last_statements.insert(key, began);
-        let is_ready_on_poll = process.ready.is_first_receive(&call.dependency);
-        if is_ready_on_poll && (claims || listens || before.is_some()) {
-            self.ready.insert(incarnation.clone());
+        let key = (consumer.clone(), call.dependency.clone(), statement);
+        let previous_run = self.last_statements.insert(key, began);
+
+        // After `LISTEN`, the consumer polls as soon as PostgreSQL wakes it up.
+        let is_polling =
+            has_claimed_rows || previous_run.is_some() || starts_with_keyword(&text, "listen");
+        if is_polling && process.ready.is_first_receive(&call.dependency) {
+            self.ready.insert(consumer.clone());
         }
-        let effect = self.last_effect_of(&Caller::Process(incarnation.clone()));
-        if !claims && before.is_none_or(|before| before <= effect) {
-            return;
-        }
-        for queue in consumed {
-            let receive_key = (incarnation.clone(), call.dependency.clone(), queue.clone());
-            let receive = Receive {
-                call: call.id,
-                began,
-                is_empty: true,
-            };
-            self.receives.insert(receive_key, receive);
+
+        // Two jobs can run the same statement too, but an effect then lies between the two runs.
+        let last_effect = self.last_effect_of(&call.caller);
+        let is_idle_repeat = previous_run.is_some_and(|previous| previous > last_effect);
+        if has_claimed_rows || is_idle_repeat {
+            // The statement is not parsed, so it counts for each of the consumer's tables.
+            for table in tables {
+                self.record_receive(consumer, call, table.clone(), began);
+            }
         }
     }
 
     /// Records that a call has claimed a row.
     fn record_claim(&mut self, call: &Call) {
-        if self.claims_rows(call) && self.claim_statements.record(call) {
+        if self.is_to_database(call) && self.claim_statements.record(call) {
             // For some jobs, the statement that claims the row does all the work, so count it as
             // work.
             self.last_calls.insert(call.caller.clone(), Instant::now());
@@ -302,13 +301,13 @@ impl Activity {
     }
 
     /// Returns whether `call` goes to a database that can serve as a queue.
-    fn claims_rows(&self, call: &Call) -> bool {
+    fn is_to_database(&self, call: &Call) -> bool {
         self.manifest.protocol_of(&call.dependency).receive_mode() == Some(ReceiveMode::Claimed)
     }
 
     /// Returns whether a call asks for messages. An idle consumer makes such calls forever.
     pub(crate) fn is_receive(&self, call: &Call) -> bool {
-        if self.claims_rows(call) {
+        if self.is_to_database(call) {
             return self.is_latest_receive(call.id);
         }
         !self.polled_queues(call).is_empty()
@@ -374,6 +373,10 @@ struct ClaimStatements {
 }
 
 impl ClaimStatements {
+    fn contains(&self, database: &DependencyName, statement: SqlDigest) -> bool {
+        self.texts.contains(&(database.clone(), statement))
+    }
+
     /// Stores the SQL text of a call. Returns false if the call has no SQL text.
     pub(crate) fn record(&mut self, call: &Call) -> bool {
         if self.has_text.len() >= MAX_TEXTS {
@@ -387,6 +390,11 @@ impl ClaimStatements {
             true
         })
     }
+}
+
+fn starts_with_keyword(text: &str, keyword: &str) -> bool {
+    let start = text.trim_start().get(..keyword.len());
+    start.is_some_and(|start| start.eq_ignore_ascii_case(keyword))
 }
 
 fn digest(text: &str) -> SqlDigest {

@@ -47,8 +47,8 @@ impl Consumers {
     }
 
     /// Returns the queues that a role consumes. The flag is true if the role's `consumes` key lists
-    /// the queue, and false if the harness only saw the role poll it. Queues that only a
-    /// `background` task polls are excluded.
+    /// the queue, and false if the harness only saw the role poll it. If a `background` task of
+    /// the role polls a dependency, only the listed queues of that dependency count.
     pub(crate) fn consumed(&self, role: &RoleName) -> Vec<(QueueRef, bool)> {
         let process = self.manifest.processes.get(role);
         let declared = process.map(|process| process.consumes.as_slice());
@@ -84,6 +84,7 @@ impl Consumers {
             .into_iter()
             .flat_map(|role| self.consumed(role))
             .map(|(queue, _)| queue)
+            // A `background` task does not make its role a consumer, but it does empty its queue.
             .chain(
                 self.pollers
                     .iter()
@@ -106,7 +107,7 @@ impl Consumers {
     /// manifest.
     pub(crate) fn compare_with_manifest(&self) -> (Vec<String>, Vec<String>) {
         let mut inferred = Vec::new();
-        let mut ambiguities = Vec::new();
+        let mut contradictions = Vec::new();
         for (role, process) in &self.manifest.processes {
             let all = self.consumed(role);
             let queue_names = |declared: bool| -> Vec<String> {
@@ -147,15 +148,15 @@ impl Consumers {
                      its `consumes`, which lists only {declared}"
                     ));
             } else {
-                ambiguities.push(format!(
+                contradictions.push(format!(
                         "the {role} polled only {observed_queues}, but its `consumes` lists {declared}; update \
                          `consumes` in the manifest"
                     ));
             }
         }
-        ambiguities.extend(self.unexpected_polls());
-        ambiguities.extend(self.manifest.idle_detection_warning().map(str::to_owned));
-        (inferred, ambiguities)
+        contradictions.extend(self.unexpected_polls());
+        contradictions.extend(self.manifest.idle_detection_warning().map(str::to_owned));
+        (inferred, contradictions)
     }
 
     /// Describes the queues that are declared `consumed: false` but were polled.

@@ -225,6 +225,23 @@ impl TerminalStages {
         }
     }
 
+    /// Returns one of the `named` messages that has reached `terminal`. A statement that names no
+    /// message may concern any of them.
+    fn finished_among(
+        &self,
+        terminal: &StageName,
+        named: BTreeSet<MessageName>,
+    ) -> Option<MessageName> {
+        if named.is_empty() {
+            let start = (terminal.clone(), MessageName::from(""));
+            let (stage, message) = self.finished.range(start..).next()?;
+            return (stage == terminal).then(|| message.clone());
+        }
+        named
+            .into_iter()
+            .find(|message| self.finished.contains(&(terminal.clone(), message.clone())))
+    }
+
     /// Records an `Ambiguous` event if the calls cannot prove that a terminal row was stored.
     ///
     /// This happens if the insert has a `WHERE` clause, if the table's schema is unknown, or if a
@@ -249,6 +266,7 @@ impl TerminalStages {
             let conditional =
                 |statement: &&dyn DurableStatement| is_conditional_insert(stage, *statement);
             let conditional = reply.durable_statements().find(conditional);
+            // The query shows that enough rows were stored, but not for which messages.
             if manifest.is_reported(terminal) {
                 if conditional.is_some() {
                     self.warnings.insert(count_only_message(terminal));
@@ -259,6 +277,7 @@ impl TerminalStages {
                 self.journal
                     .record_ambiguous_once(&unknown_rows_message(terminal, statement.sql()));
             }
+            // The stage names a schema, and the statement leaves it to the search path.
             let unqualified = |statement: &&dyn DurableStatement| {
                 statement.rows_written().is_some_and(|rows| rows > 0)
                     && text_of(stage).and_then(|text| statement.sql().find(text))
@@ -275,24 +294,8 @@ impl TerminalStages {
                 statement.rows_written() != Some(0) && statement.sql().find(&deletion).is_some()
             };
             for statement in reply.durable_statements().filter(is_delete) {
-                let ids = statement.values();
-                let deleted = {
-                    let messages = messages_of(&ids);
-                    let finished = &self.finished;
-                    if messages.is_empty() {
-                        let first = finished
-                            .range((terminal.clone(), MessageName::from(""))..)
-                            .next();
-                        first
-                            .filter(|(hit_stage, _)| hit_stage == terminal)
-                            .map(|(_, message)| message.clone())
-                    } else {
-                        let mut messages = messages.into_iter();
-                        messages
-                            .find(|message| finished.contains(&(terminal.clone(), message.clone())))
-                    }
-                };
-                if let Some(message) = deleted {
+                let named = messages_of(&statement.values());
+                if let Some(message) = self.finished_among(terminal, named) {
                     self.journal.record_ambiguous_once(&format!(
                         "cannot tell whether {message} is still finished, because `{}` may have \
                          deleted the row that the terminal stage `{terminal}` wrote; add a \
