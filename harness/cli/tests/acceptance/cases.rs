@@ -266,6 +266,7 @@ cases! {
     streaq_polls_often,
     slow_cron_repairs,
     slow_poll_beside_heartbeat,
+    slow_poll_of_unknown_table,
     submit_command_races,
     sweeper_repairs_late,
     heartbeat_outlives_crash,

@@ -314,7 +314,9 @@ impl Serial {
         let may_be_late = self.late.is_empty()
             && deployment.is_skipping()
             && (client.leaves_delayed
-                || deployment.activity(|activity| activity.has_silent_process()));
+                || deployment.activity(|activity| {
+                    activity.has_silent_process() || activity.may_have_unseen_job()
+                }));
         let extra = if may_be_late && self.variant < 2 && self.count() == 1 {
             0
         } else {

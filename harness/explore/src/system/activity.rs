@@ -169,10 +169,23 @@ impl Activity<'_> {
     /// Returns whether a process may have a timer that has not fired yet. Such a process gets no
     /// work from a queue or a client, and has neither done any work nor repeated a call.
     pub(crate) fn has_silent_process(&self) -> bool {
-        self.calls.running.keys().any(|process| {
+        self.unused_processes()
+            .any(|process| !self.routine.has_periodic_calls(&process.role))
+    }
+
+    /// Returns whether a job may be waiting for a slow poll of a queue that the manifest lacks. Its
+    /// worker need not be silent, because it can have a heartbeat, as with Quartz.
+    pub(crate) fn may_have_unseen_job(&self) -> bool {
+        let mut processes = self.manifest.processes.values();
+        processes.all(|process| process.consumes.is_empty())
+            && self.unused_processes().next().is_some()
+    }
+
+    /// Returns the processes that get no work from a queue or a client, and have not done any.
+    fn unused_processes(&self) -> impl Iterator<Item = &Incarnation> {
+        self.calls.running.keys().filter(|process| {
             self.manifest.processes[&process.role].consumes.is_empty()
                 && makes_calls_unasked(self.manifest, &process.role)
-                && !self.routine.has_periodic_calls(&process.role)
                 && !self.calls.by(process).any(|call| self.is_effect(call))
         })
     }
