@@ -4,6 +4,7 @@
 //! job writes something after the error that a fault-free run does not have, and leaves no
 //! *intermediate* value: one that it has written itself, and would have replaced.
 
+use rehearsal_checker::check::{Rule, Violation};
 use rehearsal_core::ids::CallId;
 use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
 use rehearsal_core::sql::may_write;
@@ -235,6 +236,17 @@ impl Doomed {
     }
 }
 
+/// Drops `message-lost` for a job that cannot succeed, if success is the only one of the manifest's
+/// `terminal_states`. `init` writes such a manifest. The comparison still demands a record of the failure.
+pub(crate) fn excuse_missing_terminal_state(
+    violations: &mut Vec<Violation>,
+    terminal_states: usize,
+) {
+    if terminal_states == 1 {
+        violations.retain(|violation| violation.rule != Rule::MessageLost);
+    }
+}
+
 /// Returns the values that are neither initial nor final, and are not a result of repeated work.
 fn written_values(difference: &Difference) -> impl Iterator<Item = &Change> {
     difference.changes.iter().filter(|change| {
@@ -294,6 +306,19 @@ mod tests {
         };
         job.excuse(&mut comparison);
         comparison.differences.is_empty()
+    }
+
+    #[test]
+    fn a_job_must_reach_a_terminal_state_only_if_there_is_one_for_failure() {
+        for (terminal_states, remaining) in [(1, 0), (2, 1)] {
+            let mut violations = vec![Violation {
+                rule: Rule::MessageLost,
+                text: String::new(),
+                evidence: Vec::new(),
+            }];
+            excuse_missing_terminal_state(&mut violations, terminal_states);
+            assert_eq!(violations.len(), remaining);
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@ use rehearsal_run::{Interrupt, Slot};
 use crate::compare::{Comparison, Difference, DifferenceKind, State};
 use crate::judge::classify::{Assessment, Observation};
 use crate::judge::confirm::Shortcut;
-use crate::judge::doomed::{Doomed, Writes};
+use crate::judge::doomed::{Doomed, Writes, excuse_missing_terminal_state};
 use crate::judge::finish::{Memory, Next, TICK, Unfinished, is_only_delayed, is_unusual_work};
 use crate::judge::horizon::{Age, drop_unawaited_work};
 use crate::judge::retry_traces::RetryTraces;
@@ -192,7 +192,7 @@ impl<'a> Trial<'a> {
             .needs_follow_up()
             .then(|| self.workload.with_follow_up(self.context, slot));
         let rehearsed = slot.block_on(self.rehearse(slot, with_follow_up.and_then(Result::ok)));
-        let (observed, ended) = rehearsed.map_err(RehearsalError::Thread)??;
+        let (observed, mut ended) = rehearsed.map_err(RehearsalError::Thread)??;
         let mut result = TrialResult {
             assessment: Assessment::default(),
             comparison: Comparison::default(),
@@ -250,6 +250,12 @@ impl<'a> Trial<'a> {
                 );
             }
             Err(error) => result.assessment.add_error(&error, self.test),
+        }
+        if self.test.is_some_and(|test| test.fault.dooms_job()) {
+            excuse_missing_terminal_state(
+                &mut ended.check.violations,
+                self.context.manifest().terminal.len(),
+            );
         }
         result
             .assessment
