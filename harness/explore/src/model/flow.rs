@@ -103,8 +103,9 @@ impl Source {
 pub(crate) struct UsedLibrary {
     pub(crate) name: String,
     pub(crate) dependency: DependencyName,
+    /// The places in which the library is known to lose or repeat a job.
     pub(crate) windows: Vec<KnownWindow>,
-    /// The addresses of the library's own state.
+    /// The addresses of the library's own state, such as `asynq:*` or `river_job.attempt`.
     pub(crate) bookkeeping: Vec<String>,
 }
 
@@ -138,12 +139,14 @@ impl CallKind {
     fn of(answered: &AnsweredCall, manifest: &Manifest) -> Self {
         let call = &answered.call.normalized;
         let dependency = manifest.dependencies.get(&call.dependency);
+        let service = dependency.filter(|dependency| dependency.protocol.is_service());
+        // A message is settled when it is deleted or released.
         match (answered.received > 0, answered.settled > 0) {
             (true, true) => Self::Take,
             (true, false) => Self::Receive,
             (false, true) => Self::Acknowledge,
             _ if answered.sent > 0 || is_unconfirmed_send(answered) => Self::Enqueue,
-            _ => match dependency.filter(|dependency| dependency.protocol.is_service()) {
+            _ => match service {
                 Some(service) if answered.wrote => Self::of_request(service, &call.signature),
                 None if answered.call.takes_permanent_lock => Self::Lock,
                 // Any other change to a message only extends its lease.
@@ -241,10 +244,10 @@ impl FlowCall {
     }
 }
 
-/// Passes the names of delivered jobs on to the calls that enqueue and finish them.
+/// Gives the name of a job to the calls that enqueue, deliver and finish it.
 fn name_jobs(mut calls: Vec<FlowCall>) -> Vec<FlowCall> {
+    // A queue of IDs shows the name only in the call that loads the job. Move it to the delivery.
     for index in 0..calls.len() {
-        // A queue of IDs shows the name only in the call that loads the job.
         if !calls[index].kind.is_delivery()
             && let Some(name) = calls[index].job.take()
         {
@@ -257,6 +260,7 @@ fn name_jobs(mut calls: Vec<FlowCall>) -> Vec<FlowCall> {
             }
         }
     }
+    // Copy it from there to the enqueue before the delivery, and to the acknowledgment after it.
     for index in 0..calls.len() {
         let (earlier, later) = calls.split_at(index);
         let call = &calls[index];
@@ -287,22 +291,25 @@ fn is_script(call: &NormalizedCall) -> bool {
     commands.iter().any(|command| command.starts_with("EVAL"))
 }
 
-/// Returns whether `call` may name the record of `difference`.
+/// Returns whether `call` may use the record of `difference`. A call has no values here, so it can
+/// match only a path, a table or a whole server.
 pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
-    let is_own = call.dependency.as_str() == difference.store;
+    let is_same_server = call.dependency.as_str() == difference.store;
     match (difference.store_kind, &call.signature) {
         (StoreKind::Requests, Signature::Request { path, .. }) => {
+            // The address `payments/charges/*` matches the path `/charges/{}`.
             let address = difference.address.split('/').skip(1);
             let segments = path.trim_start_matches('/').split('/');
-            let fits = |(segment, own): (&str, &str)| {
-                segment == own || segment.contains('*') || own == "{}"
+            let fits = |(of_address, of_path): (&str, &str)| {
+                of_address == of_path || of_address.contains('*') || of_path == "{}"
             };
-            is_own
+            is_same_server
                 && address.clone().count() == segments.clone().count()
                 && address.zip(segments).all(fits)
         }
-        (StoreKind::Requests | StoreKind::Keys | StoreKind::Objects, _) => is_own,
+        (StoreKind::Requests | StoreKind::Keys | StoreKind::Objects, _) => is_same_server,
         (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
+            // The store's name can start with its database and schema.
             let table = difference.store.rsplit([':', '.']).next();
             let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
             words.any(|word| table.is_some_and(|table| table.eq_ignore_ascii_case(word)))
@@ -323,23 +330,28 @@ fn is_unconfirmed_send(answered: &AnsweredCall) -> bool {
     !answered.is_awaited && queue_operation(action) == Some(QueueOperation::Send)
 }
 
-/// Moves a delivery behind the transaction in which its own process has enqueued it. A control run
-/// withholds it for that long, so the rest of the transaction belongs to the sender and not to the job.
-/// Each call comes with whether it leaves a transaction open.
+/// Puts the calls of a request before those of its job, if one process makes both.
+///
+/// If that process enqueues inside a transaction, the job can be delivered before the commit:
+/// `insert, enqueue, receive, commit`. The commit would then look like a call of the job, so this
+/// returns `insert, enqueue, commit, receive`. Each call comes with whether it leaves a transaction open.
 fn defer_own_deliveries(calls: impl Iterator<Item = (FlowCall, bool)>) -> Vec<FlowCall> {
     let mut ordered: Vec<FlowCall> = Vec::new();
+    // The latest call of the open transaction, which gives its process and database.
     let mut transaction: Option<FlowCall> = None;
     let mut deferred = Vec::new();
     for (call, is_in_transaction) in calls {
         let open = transaction
             .as_ref()
             .filter(|open| open.process == call.process);
-        let is_part = open.is_some_and(|open| open.call.dependency == call.call.dependency);
+        let is_to_same_database =
+            open.is_some_and(|open| open.call.dependency == call.call.dependency);
         let has_enqueued = ordered
             .iter()
             .any(|earlier| earlier.kind == CallKind::Enqueue && earlier.process == call.process);
-        let is_own_delivery = open.is_some() && !is_part && has_enqueued && call.kind.is_delivery();
-        let ends_transaction = is_part && !is_in_transaction;
+        let is_own_delivery =
+            open.is_some() && !is_to_same_database && has_enqueued && call.kind.is_delivery();
+        let ends_transaction = is_to_same_database && !is_in_transaction;
         if is_own_delivery {
             deferred.push(call);
         } else if ends_transaction {
@@ -457,7 +469,8 @@ impl Flow {
         calls.filter(move |call| call.process.as_str() == process)
     }
 
-    /// Returns whether `call` uses the keys or functions of a worker library.
+    /// Returns whether `call` is certainly a worker library's, because it uses that library's keys,
+    /// tables or functions.
     pub(crate) fn is_library_call(&self, call: &FlowCall) -> bool {
         self.uses_library(&call.call) && !is_script(&call.call)
     }
@@ -475,12 +488,14 @@ impl Flow {
                     .iter()
                     .flat_map(|command| command.split(' ').skip(1))
                     .peekable();
-                // A library's transaction also names its queue, whose key the user has chosen.
+                // A command without keys, such as `PING`, cannot touch the application's state. One
+                // key of the library is enough, because its queue has a key that the user has chosen.
                 is_script(call) || keys.peek().is_none() || keys.any(is_own)
             }
             Signature::Statements(sql) | Signature::Commit(sql) => {
                 sql.split("; ").all(|statement| {
                     let words: Vec<&str> = statement.split(' ').collect();
+                    // A function is called as in `select graphile_worker.add_job (?)`.
                     statement.strip_prefix("select ").is_some_and(is_own)
                         || words.windows(2).any(|pair| {
                             matches!(pair[0], "from" | "into" | "update")
@@ -531,7 +546,8 @@ impl Flow {
     pub(crate) fn position(&self, test: &TestCase) -> Option<usize> {
         let point = test.site.crash_point()?;
         let mut calls = self.up_to(point)?;
-        // The first copy of a duplicated call takes effect.
+        // A point without a reply lies before its call, which has had no effect yet. The first copy
+        // of a duplicated call does take effect.
         if point.reply.is_none() && test.fault != FaultKind::Duplicated {
             calls.pop();
         }
@@ -543,8 +559,8 @@ impl Flow {
         )
     }
 
-    /// Returns the request that any sender may have to repeat after the fault of `test`, because
-    /// it cannot know the outcome, or cannot record it.
+    /// Returns the request that even a correct sender repeats after the fault of `test`. This is a
+    /// request without an idempotency key whose reply was lost, or whose success was not yet recorded.
     pub(crate) fn repeatable_request(&self, test: &TestCase) -> Option<&FlowCall> {
         let effects = self.effects(test.site.owner());
         let (done, rest) = effects.split_at(self.position(test)?);
@@ -599,18 +615,21 @@ impl Flow {
             let call = &*answered.call.normalized;
             let kind = CallKind::of(answered, manifest);
             let mut own = self.calls_of(by.role.as_str());
+            let is_effect = kind != CallKind::Read;
+            // An idle process gets the same reply, as for a poll that finds nothing.
+            let is_idle = routine.is_idle_reply(answered);
             let is_shown = match own.position(|known| known.call.covers(call)) {
-                // The first call shows that the work has started again, even if it is a read.
-                Some(at) if at == 0 || with_reads || kind != CallKind::Read => {
-                    !routine.is_idle_reply(answered)
-                        || kind != CallKind::Read && answered.kind != ReplyKind::Empty
+                // A call of the fault-free run. Its first call shows that the work has started again,
+                // even if it is a read.
+                Some(index) => {
+                    let matters = is_effect || with_reads || index == 0;
+                    let has_changed_state = is_effect && answered.kind != ReplyKind::Empty;
+                    matters && (has_changed_state || !is_idle)
                 }
-                Some(_) => false,
-                None if with_reads => !routine.is_idle_reply(answered),
+                // Any other call belongs to an error path, a restart or the idle loop.
+                None if with_reads => !is_idle,
                 None => {
-                    kind != CallKind::Read
-                        && routine.is_work(answered)
-                        && !routine.is_startup_reply(answered)
+                    is_effect && routine.is_work(answered) && !routine.is_startup_reply(answered)
                 }
             };
             let (by, call) = is_shown.then(|| (by.clone(), call.clone()))?;

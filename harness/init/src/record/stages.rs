@@ -25,12 +25,13 @@ struct Candidate {
     call: String,
     /// The preferred stage name.
     name: String,
-    /// Extra text that distinguishes this stage if another stage has the same name.
+    /// Tells this stage from another with the same name: a queue, such as `from orders`, or a longer
+    /// part of its statement.
     detail: Option<String>,
     /// The database and table that the call inserts into.
     inserts_into: Option<(DependencyName, String)>,
-    /// Whether the call only sends, receives or deletes a queue message.
-    is_queue_call: bool,
+    /// What the call does, if it only sends, receives or deletes a queue message.
+    queue_operation: Option<QueueOperation>,
 }
 
 /// The proposed manifest entries.
@@ -39,7 +40,8 @@ pub(super) struct Stages {
     pub(super) entries: Vec<Entry>,
     /// The entry for `terminal`, which names the stage at which a message is finished.
     pub(super) terminal: Option<Entry>,
-    /// Whether the terminal stage is reached only once, even if the system retries.
+    /// Whether the terminal stage is a plain insert. A retry that reaches it again then adds a second
+    /// row, which is a bug, whereas a repeated update or request may be harmless.
     pub(super) is_reached_once: bool,
     /// The entry for `totals`. It expects the terminal stage to insert one row per finished
     /// message.
@@ -56,41 +58,44 @@ pub(super) fn propose(
     for role in manifest.processes.keys() {
         candidates.extend(candidates_for_role(manifest, role, runs, messages));
     }
-    let names = unique_names(&candidates);
-    let stages = candidates.iter().zip(&names).map(|(one, name)| Entry {
-        key: names::yaml_string(name),
-        value: format!("{{ process: {}, after: {} }}", one.role, one.call),
-        comment: None,
-    });
+    let stage_names: Vec<String> = unique_names(&candidates)
+        .iter()
+        .map(|name| names::yaml_string(name))
+        .collect();
+    let stages = candidates
+        .iter()
+        .zip(&stage_names)
+        .map(|(one, name)| Entry {
+            key: name.clone(),
+            value: format!("{{ process: {}, after: {} }}", one.role, one.call),
+            comment: None,
+        });
     let terminal = last_effect(manifest, &candidates, runs, messages);
-    let terminal_name = terminal.map(|index| names::yaml_string(&names[index]));
-    let total = terminal.and_then(|index| {
-        candidates[index]
-            .inserts_into
-            .as_ref()
-            .map(|inserts_into| (index, inserts_into))
-    });
+    let total = terminal.and_then(|index| row_count(&candidates[index], &stage_names[index]));
     Stages {
         entries: stages.chain(checkpoint_stages(manifest, runs)).collect(),
-        is_reached_once: total.is_some(),
-        terminal: terminal_name.map(|stage| Entry {
+        is_reached_once: terminal.is_some_and(|index| candidates[index].inserts_into.is_some()),
+        terminal: terminal.map(|index| Entry {
             key: "done".to_owned(),
-            value: format!("{{ stage: {stage} }}"),
+            value: format!("{{ stage: {} }}", stage_names[index]),
             comment: None,
         }),
-        total: total.map(|(index, (dependency, table))| {
-            let query = names::yaml_string(&format!("select count(*) from {table}"));
-            let stage = names::yaml_string(&names[index]);
-            Entry {
-                key: "done".to_owned(),
-                value: format!(
-                    "{{ observed: {{ add: [{stage}], distinct: true }}, reported: {{ \
-                     dependency: {dependency}, query: {query} }} }}"
-                ),
-                comment: None,
-            }
-        }),
+        total,
     }
+}
+
+/// Returns a total that compares the hits of `stage` with the rows of its table, if it is an insert.
+fn row_count(candidate: &Candidate, stage: &str) -> Option<Entry> {
+    let (dependency, table) = candidate.inserts_into.as_ref()?;
+    let query = names::yaml_string(&format!("select count(*) from {table}"));
+    Some(Entry {
+        key: "done".to_owned(),
+        value: format!(
+            "{{ observed: {{ add: [{stage}], distinct: true }}, reported: {{ \
+             dependency: {dependency}, query: {query} }} }}"
+        ),
+        comment: None,
+    })
 }
 
 /// Returns a stage for each checkpoint that a process reported.
@@ -166,6 +171,8 @@ fn has_durable_effect(manifest: &Manifest, recorded: &RecordedCall) -> bool {
     recorded.durable
 }
 
+/// Writes a call as a stage. Returns `None` if the manifest has no syntax for it, as for a Redis
+/// transaction.
 fn candidate_for_call(
     manifest: &Manifest,
     role: &RoleName,
@@ -182,9 +189,10 @@ fn candidate_for_call(
         name: names::stage_name(&name),
         detail,
         inserts_into: None,
-        is_queue_call: false,
+        queue_operation: None,
     };
-    // The manifest must not get a secret. Only in a path can a wildcard always take its place.
+    // The manifest must not get a secret. In a path, a wildcard replaces it. Any other call that has
+    // one cannot become a stage.
     let mut signature = recorded.normalized.masked().signature;
     if let Signature::Request { path, .. } = &mut signature {
         *path = manifest.normalize_path(&recorded.normalized.dependency, path);
@@ -195,15 +203,15 @@ fn candidate_for_call(
         Signature::Action { action, queue } => {
             let queue = queue.as_ref()?;
             let action = action.strip_suffix("Batch").unwrap_or(action);
-            let (name, preposition) =
-                match manifest.protocol_of(dependency).queue_operation(action)? {
-                    QueueOperation::Receive => ("received", "from"),
-                    QueueOperation::Delete => ("deleted", "from"),
-                    QueueOperation::Send => ("sent", "to"),
-                };
+            let operation = manifest.protocol_of(dependency).queue_operation(action)?;
+            let (name, preposition) = match operation {
+                QueueOperation::Receive => ("received", "from"),
+                QueueOperation::Delete => ("deleted", "from"),
+                QueueOperation::Send => ("sent", "to"),
+            };
             let call = format!("{{ dependency: {dependency}, action: {action}, queue: {queue} }}");
             Some(Candidate {
-                is_queue_call: true,
+                queue_operation: Some(operation),
                 ..new_candidate(
                     call,
                     name.to_owned(),
@@ -223,7 +231,8 @@ fn candidate_for_call(
         }
         Signature::Statements(_) | Signature::Commit(_) => {
             let statement = main_statement(runs, recorded)?;
-            let others = others(runs, role, statement);
+            // The pattern is the shortest text that matches none of the process's other statements.
+            let others = other_statements(runs, role, statement);
             let text = names::statement(statement, &others)?;
             let call = format!(
                 "{{ dependency: {dependency}, transaction: {} }}",
@@ -231,7 +240,9 @@ fn candidate_for_call(
             );
             // Do not set `inserts_into` for an upsert, because an upsert may write without adding a
             // row.
-            let is_upsert = statement.sql.find(&"do update".into()).is_some();
+            let is_upsert = ["do update", "on duplicate key update"]
+                .into_iter()
+                .any(|clause| statement.sql.find(&clause.into()).is_some());
             let table = names::inserted_table(statement).filter(|_| !is_upsert);
             Some(Candidate {
                 inserts_into: table.map(|table| (dependency.clone(), table)),
@@ -295,15 +306,19 @@ fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Optio
 }
 
 /// Returns the process's statements that differ from `own`, ignoring values.
-fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
+fn other_statements<'s>(
+    runs: &'s [ObservedRun],
+    role: &RoleName,
+    own: &Statement,
+) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|recorded| ObservedRun::role(recorded) == Some(role));
     let requests = calls.filter_map(|recorded| recorded.call.request.get::<SqlRequest>());
     names::other_statements(own, requests.flat_map(|request| &request.statements))
 }
 
-/// Returns a unique stage name for each candidate. If names collide, they are extended with
-/// `Candidate::detail`, then with the process name, and finally with a number.
+/// Returns a unique stage name for each candidate. Names that collide get their
+/// [detail](Candidate::detail), then the process name, and finally a number.
 fn unique_names(candidates: &[Candidate]) -> Vec<String> {
     let plain: Vec<String> = candidates.iter().map(|one| one.name.clone()).collect();
     let is_unique = |names: &[String], index: usize| {
@@ -314,8 +329,8 @@ fn unique_names(candidates: &[Candidate]) -> Vec<String> {
         .enumerate()
         .map(|(index, one)| match &one.detail {
             Some(_) if is_unique(&plain, index) => one.name.clone(),
-            Some(detailed) if one.is_queue_call => format!("{} {detailed}", one.name),
-            Some(detailed) => detailed.clone(),
+            Some(queue) if one.queue_operation.is_some() => format!("{} {queue}", one.name),
+            Some(statement) => statement.clone(),
             None => one.name.clone(),
         })
         .collect();
@@ -349,7 +364,8 @@ fn unique_names(candidates: &[Candidate]) -> Vec<String> {
 /// `None` if the last call differs between messages or runs.
 ///
 /// Calls that send, receive or delete a queue message are never chosen. The process that last
-/// deleted a queue message, if any, must make the call.
+/// deleted a queue message, if any, must make the call. It has finished the job, whereas an API may
+/// only be late with its own write.
 fn last_effect(
     manifest: &Manifest,
     candidates: &[Candidate],
@@ -372,14 +388,13 @@ fn last_effect(
                     hits.push(index);
                 }
             }
-            let last_delete = hits.iter().rev().find(|index| {
-                let one = &candidates[**index];
-                one.is_queue_call && one.name == "deleted"
-            });
+            let last_delete = hits
+                .iter()
+                .rfind(|index| candidates[**index].queue_operation == Some(QueueOperation::Delete));
             let role = last_delete.map(|index| &candidates[*index].role);
             let last = hits.iter().rev().find(|index| {
                 let one = &candidates[**index];
-                !one.is_queue_call && role.is_none_or(|role| one.role == *role)
+                one.queue_operation.is_none() && role.is_none_or(|role| one.role == *role)
             })?;
             if terminal.is_some_and(|terminal| terminal != *last) {
                 return None;

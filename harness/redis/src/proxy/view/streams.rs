@@ -23,105 +23,150 @@ const PENDING: &str = "stream-pending";
 
 /// Splits snapshots into the members of streams and all others.
 pub(super) fn separate(snapshots: &Snapshots) -> (Snapshots, Snapshots) {
-    let [before, after] = [&snapshots.before, &snapshots.after].map(|snapshot| {
-        snapshot
+    let is_of_stream = |member: &Member| {
+        [ENTRY, CURSOR, PENDING]
             .iter()
-            .cloned()
-            .partition(|member| member.kind.starts_with(ENTRY.as_bytes()))
-    });
+            .any(|kind| member.kind == *kind)
+    };
+    let (streams_before, others_before) = snapshots.before.iter().cloned().partition(is_of_stream);
+    let (streams_after, others_after) = snapshots.after.iter().cloned().partition(is_of_stream);
     let pair = |before, after| Snapshots { before, after };
-    (pair(before.0, after.0), pair(before.1, after.1))
+    (
+        pair(streams_before, streams_after),
+        pair(others_before, others_after),
+    )
 }
 
-pub(super) fn diff_to_commands(Snapshots { before, after }: &Snapshots) -> Executions {
-    let entries = before
-        .iter()
-        .chain(after)
-        .filter(|member| member.kind == ENTRY);
-    let entries: HashMap<_, _> = entries
-        .map(|entry| ((&entry.key[..], &entry.name[..]), &entry.value))
-        .collect();
-    let fields = |key: &[u8], id: &[u8]| {
-        let fields = entries
-            .get(&(key, id))
-            .and_then(|encoded| RespValue::parse(encoded).ok());
-        fields.unwrap_or(RespValue::List(Vec::new()))
-    };
-    let text = |bytes: &[u8]| RespValue::Text(Bytes::copy_from_slice(bytes));
-    let read = |key: &[u8], id: &[u8], options: &[&[u8]]| {
-        let entry = RespValue::List(vec![text(id), fields(key, id)]);
-        let stream = RespValue::List(vec![text(key), RespValue::List(vec![entry])]);
-        let args = [
-            &[&b"XREADGROUP"[..], b"GROUP"],
-            options,
-            &[b"STREAMS", key, b">"],
-        ]
-        .concat();
-        (Command::new(&args), RespValue::List(vec![stream]))
-    };
+/// Returns commands, with their replies, that would have changed the streams as the script did.
+///
+/// | Change | Command |
+/// |---|---|
+/// | A new entry | `XADD` |
+/// | A new or changed pending entry | `XREADGROUP` |
+/// | A cursor that has passed an entry which is not pending | `XREADGROUP` with `NOACK` |
+/// | A pending entry that is gone | `XACK` |
+/// | An entry that is gone | `XDEL` |
+pub(super) fn diff_to_commands(snapshots: &Snapshots) -> Executions {
+    let Snapshots { before, after } = snapshots;
+    let streams = Streams::new(snapshots);
     let mut steps = Executions::new();
     // A snapshot lists the entries of a stream before its groups, so additions precede their reads.
-    for Member {
-        key,
-        kind,
-        name,
-        value,
-    } in difference(after, before, Member::clone)
-    {
-        if kind == ENTRY {
-            let fields = fields(key, name);
-            let mut args = vec![&b"XADD"[..], key, name];
-            args.extend(fields.texts().into_iter().map(|field| &field[..]));
-            steps.push((Command::new(&args), text(name)));
-        } else if kind == PENDING {
-            let (id, group) = split(name);
-            let (_, consumer) = split(value);
-            steps.push(read(key, id, &[group, consumer]));
-        } else if let Some(old) = before
-            .iter()
-            .find(|member| member.kind == CURSOR && member.key == key && member.name == name)
-        {
-            // An entry that the cursor has passed, and that is not pending, is done already.
-            let is_pending = |id: &[u8]| {
-                after.iter().any(|member| {
-                    member.kind == PENDING && member.key == key && split(&member.name) == (id, name)
-                })
-            };
-            let mut passed: Vec<&[u8]> = entries
-                .keys()
-                .filter(|entry| entry.0 == key)
-                .map(|entry| entry.1)
-                .collect();
-            passed.retain(|id| {
-                order(&old.value) < order(id) && order(id) <= order(value) && !is_pending(id)
-            });
-            passed.sort_by_key(|id| order(id));
-            steps.extend(
-                passed
-                    .into_iter()
-                    .map(|id| read(key, id, &[name, b"script", b"NOACK"])),
-            );
+    let added_or_changed = difference(after, before, Member::clone);
+    for member in added_or_changed {
+        if member.kind == ENTRY {
+            steps.push(streams.add(&member.key, &member.name));
+        } else if member.kind == PENDING {
+            let (id, group) = split_at_space(&member.name);
+            let (_, consumer) = split_at_space(&member.value);
+            steps.push(streams.read(&member.key, id, &[group, consumer]));
+        } else {
+            // A finished entry does not show its consumer, so any name will do.
+            let reader = [&member.name[..], b"script", b"NOACK"];
+            let finished = streams.finished_by(member).into_iter();
+            steps.extend(finished.map(|id| streams.read(&member.key, id, &reader)));
         }
     }
     let identity = |member: &Member| (member.key.clone(), member.kind.clone(), member.name.clone());
+    let removed = difference(before, after, identity);
+    // In reverse, the groups come first, so that an entry is acknowledged before it is deleted.
     for Member {
         key, kind, name, ..
-    } in difference(before, after, identity).into_iter().rev()
+    } in removed.into_iter().rev()
     {
-        let (id, group) = split(name);
         if kind == PENDING {
+            let (id, group) = split_at_space(name);
             steps.push((
                 Command::new(&[b"XACK", key, group, id]),
                 RespValue::Integer(1),
             ));
         } else if kind == ENTRY {
-            steps.push((Command::new(&[b"XDEL", key, id]), RespValue::Integer(1)));
+            steps.push((Command::new(&[b"XDEL", key, name]), RespValue::Integer(1)));
         }
     }
     steps
 }
 
-fn split(text: &[u8]) -> (&[u8], &[u8]) {
+/// The streams before and after a script.
+struct Streams<'a> {
+    snapshots: &'a Snapshots,
+    /// The encoded fields of the entries in either snapshot, by key and ID.
+    entries: HashMap<(&'a [u8], &'a [u8]), &'a Bytes>,
+}
+
+impl<'a> Streams<'a> {
+    fn new(snapshots: &'a Snapshots) -> Self {
+        let entries = snapshots
+            .before
+            .iter()
+            .chain(&snapshots.after)
+            .filter(|member| member.kind == ENTRY)
+            .map(|entry| ((&entry.key[..], &entry.name[..]), &entry.value))
+            .collect();
+        Self { snapshots, entries }
+    }
+
+    fn fields(&self, key: &[u8], id: &[u8]) -> RespValue {
+        let encoded = self.entries.get(&(key, id));
+        let fields = encoded.and_then(|encoded| RespValue::parse(encoded).ok());
+        fields.unwrap_or(RespValue::List(Vec::new()))
+    }
+
+    fn add(&self, key: &[u8], id: &[u8]) -> (Command, RespValue) {
+        let fields = self.fields(key, id);
+        let mut arguments = vec![&b"XADD"[..], key, id];
+        arguments.extend(fields.texts().into_iter().map(|field| &field[..]));
+        (Command::new(&arguments), text(id))
+    }
+
+    /// `reader` is the group, the consumer and any options.
+    fn read(&self, key: &[u8], id: &[u8], reader: &[&[u8]]) -> (Command, RespValue) {
+        let entry = RespValue::List(vec![text(id), self.fields(key, id)]);
+        let stream = RespValue::List(vec![text(key), RespValue::List(vec![entry])]);
+        let arguments = [
+            &[&b"XREADGROUP"[..], b"GROUP"],
+            reader,
+            &[b"STREAMS", key, b">"],
+        ]
+        .concat();
+        (Command::new(&arguments), RespValue::List(vec![stream]))
+    }
+
+    /// Returns the IDs that a group's `cursor` has passed and that are not pending, in order. A new
+    /// group has read nothing, wherever its cursor starts.
+    fn finished_by(&self, cursor: &Member) -> Vec<&'a [u8]> {
+        let group = &cursor.name[..];
+        let is_same_cursor = |member: &&Member| {
+            member.kind == CURSOR && member.key == cursor.key && member.name == group
+        };
+        let Some(old) = self.snapshots.before.iter().find(is_same_cursor) else {
+            return Vec::new();
+        };
+        let is_passed = |id: &[u8]| {
+            parse_id(&old.value) < parse_id(id) && parse_id(id) <= parse_id(&cursor.value)
+        };
+        let is_pending = |id: &[u8]| {
+            self.snapshots.after.iter().any(|member| {
+                member.kind == PENDING
+                    && member.key == cursor.key
+                    && split_at_space(&member.name) == (id, group)
+            })
+        };
+        let mut finished: Vec<&[u8]> = self
+            .entries
+            .keys()
+            .filter(|(key, id)| *key == cursor.key && is_passed(id) && !is_pending(id))
+            .map(|(_, id)| *id)
+            .collect();
+        finished.sort_by_key(|id| parse_id(id));
+        finished
+    }
+}
+
+fn text(bytes: &[u8]) -> RespValue {
+    RespValue::Text(Bytes::copy_from_slice(bytes))
+}
+
+fn split_at_space(text: &[u8]) -> (&[u8], &[u8]) {
     let mut parts = text.splitn(2, |byte| *byte == b' ');
     (
         parts.next().unwrap_or_default(),
@@ -129,8 +174,8 @@ fn split(text: &[u8]) -> (&[u8], &[u8]) {
     )
 }
 
-/// Returns the two numbers of an ID such as `1700000000000-3`.
-fn order(id: &[u8]) -> Option<(u64, u64)> {
+/// Returns the two numbers of an ID such as `1700000000000-3`, by which entries are ordered.
+fn parse_id(id: &[u8]) -> Option<(u64, u64)> {
     let (time, sequence) = str::from_utf8(id).ok()?.split_once('-')?;
     Some((time.parse().ok()?, sequence.parse().ok()?))
 }
