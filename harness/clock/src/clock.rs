@@ -1,4 +1,9 @@
-//! The clock of one rehearsal.
+//! The clock of one rehearsal, and the loop that skips time on it.
+//!
+//! Processes publish their timed *waits* in a shared *table*. The loop *looks* at their threads
+//! until all of them sleep, and then moves the clock by one *step*. The waits whose deadlines the
+//! step has reached are *overdue*. They are woken in the order of their deadlines, and each gets a
+//! *turn*: the next one is woken only when the system sleeps again.
 
 use std::collections::HashMap;
 use std::fs;
@@ -228,6 +233,8 @@ impl Clock {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns whether time can be skipped now: the harness owes no process an answer, every thread
+    /// sleeps, and no timer is firing.
     fn is_quiet(&self, system: &mut impl System) -> Result<bool, Obstacle> {
         if self.table.has_overflowed() {
             return Err(Obstacle::TooManyTimers);
@@ -276,12 +283,15 @@ struct Skipping<'a> {
 }
 
 impl Skipping<'_> {
+    /// Runs the loop. While the system is busy, each round only pauses. Once it is quiet, a round
+    /// does the first of these that applies: send an alarm, wake an overdue wait, or take a step.
     async fn run(&mut self, end: Instant, system: &mut impl System) -> Result<(), Obstacle> {
         let clock = self.clock;
+        // The real time and the CPU time at which the current turn began.
         let mut turn = (Instant::now(), clock.members().cpu);
         loop {
-            // The first turn notices new bytes, the second handles them, and the third handles what
-            // the harness has sent to itself, such as a request to a stub.
+            // The first yield notices new bytes, the second handles them, and the third handles
+            // what the harness has sent to itself, such as a request to a stub.
             for _ in 0..3 {
                 tokio::task::yield_now().await;
             }
@@ -291,8 +301,8 @@ impl Skipping<'_> {
                 self.is_confirmed = false;
                 let busy = turn.0.elapsed();
                 let cpu = clock.members().cpu.saturating_sub(turn.1);
-                // Give up the order. `pause` then wakes the remaining waits
-                // together.
+                // This turn has taken too long, so stop waking the overdue waits one by one.
+                // `pause` then wakes the remaining ones together.
                 if cpu > MAX_TURN || busy > MAX_REAL_TURN {
                     self.ring_alarm();
                     self.reached = Duration::ZERO;
@@ -393,6 +403,7 @@ impl Skipping<'_> {
         self.waits().into_iter().filter(is_late_poll).collect()
     }
 
+    /// Moves the clock by `step`, but at most by `max_step`. Before a long step, it may only pause.
     async fn step(&mut self, step: Step, max_step: Duration) {
         let now = self.clock.table.now();
         let waits = self.waits().into_iter();
@@ -428,7 +439,8 @@ impl Skipping<'_> {
         }
     }
 
-    /// Returns whether a process has asked for its alarm.
+    /// Sends `SIGALRM` to the process that was woken for its alarm timer and has asked the harness
+    /// for that signal. Returns whether a signal was sent.
     fn ring_alarm(&self) -> bool {
         let process = self.clock.table.take_alarm();
         let members = self.clock.members();
@@ -482,6 +494,10 @@ impl Drop for Skipping<'_> {
 }
 
 /// Returns how far the clock can move, given the remaining time and the length of each wait.
+///
+/// The step ends at the first deadline of a short wait, but is stretched to `min_step`. It never
+/// passes the deadline of a long wait. If a short wait is due more than `HEAD_START` before that
+/// deadline, the step stops at least `HEAD_START` before it.
 fn step_length(waits: impl Iterator<Item = (Duration, Duration)>, min_step: Duration) -> Duration {
     let mut long = Duration::MAX;
     let mut short = Duration::MAX;

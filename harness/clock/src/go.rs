@@ -90,7 +90,7 @@ impl Vdso {
 
 /// The key of the vDSO's address in getauxval(3).
 const AT_SYSINFO_EHDR: u64 = 33;
-/// The number of that call on x86-64, as `/proc` prints it.
+/// The number of the system call `epoll_pwait` on x86-64, as `/proc` prints it.
 const EPOLL_PWAIT: &str = "281";
 
 fn read_word(memory: &File, address: u64) -> io::Result<u64> {
@@ -150,7 +150,9 @@ impl GoProcess {
         self.wait.map(|(wait, _)| wait)
     }
 
-    /// Updates the wait. `threads` is `None` if none of them has run since the previous look.
+    /// Takes a *look*: reads from `/proc` which thread waits for the next timer, and for how long.
+    /// `now` is the time that the process sees, which is `offset` ahead of the real time. `threads`
+    /// is `None` if none of them has run since the previous look.
     pub(crate) fn look(&mut self, threads: Option<&[Thread]>, now: Duration, offset: Duration) {
         let real_time = now.saturating_sub(offset);
         let unobserved = real_time.saturating_sub(self.looked);
@@ -162,6 +164,12 @@ impl GoProcess {
         }
     }
 
+    /// Returns the timed wait of `thread`, if it is in one, and how often the thread has gone to
+    /// sleep. An unchanged count means that the thread is still in the known wait.
+    ///
+    /// A new wait began at some point in `unobserved`, the real time since the previous look. If
+    /// that is too uncertain, the deadline is zero. The wait is then due at once, so the thread is
+    /// woken and begins a new one.
     fn wait_of(&self, thread: &Thread, now: Duration, unobserved: Duration) -> Option<(Wait, u64)> {
         let length = poll_timeout(&thread.system_call()?)?;
         let sleeps = thread.sleeps()?;

@@ -183,6 +183,8 @@ impl Members {
             .is_some_and(|member| member.is_stopped)
     }
 
+    /// Chooses the thread that gets the wake signal for `wait`. That is the waiting thread itself,
+    /// or any thread of the process if the wait is a timer.
     pub(crate) fn recipient(&self, wait: &Wait) -> Recipient {
         let Some(process) = self.processes.get(&wait.process) else {
             return Recipient::None;
@@ -195,7 +197,7 @@ impl Members {
             .threads
             .iter()
             .filter(|thread| Some(thread.id()) == wait.thread);
-        // The last look has already shown all that is read below.
+        // A process that has not run since it was found asleep needs none of the checks below.
         if !wait.is_timer
             && process.is_still_asleep(wait.process)
             && let Some(thread) = owner.clone().next()
@@ -247,14 +249,17 @@ impl Process {
         }
     }
 
-    /// Also adds the process's children to `children`, if it may have new ones.
+    /// Returns whether all threads of the process sleep, or `false` if that is not certain yet.
+    /// Fails if it sleeps but cannot follow the clock. Also adds the process's children to
+    /// `children`, if it may have new ones.
     fn is_asleep(
         &mut self,
         id: i32,
         inode: u64,
         children: &mut Vec<i32>,
     ) -> Result<bool, Obstacle> {
-        // This comes before the states, which then show a thread that has just got its answer.
+        // A thread that waits for the seccomp supervisor only looks asleep. Check that before
+        // reading the states, so that a thread that gets its answer in between is seen running.
         if self.has_run && self.threads.iter().any(Thread::is_supervised) {
             return Ok(false);
         }
@@ -262,7 +267,8 @@ impl Process {
         let Some(stats) =
             stats.filter(|all| all.first().is_some_and(|stat| stat.threads == all.len()))
         else {
-            // A thread that starts in between changes the count, so it is found next time.
+            // The list of threads is out of date. If another thread starts while it is rebuilt, the
+            // count differs again in the next call.
             self.threads = open_threads(id);
             self.ids = local_ids(id);
             return Ok(false);
@@ -277,7 +283,8 @@ impl Process {
         // The main thread can be a zombie (`Z`) while the other threads live on.
         let mut threads = self.threads.iter().zip(stats);
         let Some((thread, live_stat)) = threads.find(|(_, stat)| stat.state != 'Z') else {
-            // The harness is about to restart its own child.
+            // The process has exited. If the harness started it, the harness has yet to react, for
+            // example with a restart, so time must not be skipped.
             return Ok(!self.is_root);
         };
         // `T` is stopped by a signal, and `t` by a debugger.
@@ -379,7 +386,8 @@ fn follows_clock(thread: i32, inode: u64) -> bool {
     has_table && Signals::of(thread).is_some_and(|signals| signals.handles_wake)
 }
 
-/// The name of a process would not do, because `process.title` changes it.
+/// Returns whether the executable of `process` is Node. The name of the process would not do,
+/// because `process.title` changes it.
 fn is_node(process: i32) -> bool {
     let program = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
     program.ends_with("node") || program.ends_with("nodejs")

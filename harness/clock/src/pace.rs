@@ -4,6 +4,10 @@
 //! 72,000 steps for two hours. So the steps grow while a system only repeats itself, and its short
 //! waits end late. The steps stay short enough for its heartbeats.
 //!
+//! `Pace` learns which calls are routine and which are heartbeats. `Course` uses that to choose the
+//! steps of one wait, which is either *careful* or *fast* (see `Stride`). A *sweeper* is a periodic
+//! task of the system, such as one that looks for lost jobs.
+//!
 //! A fast wait also *leaps*, which is as if the machine had been suspended:
 //!
 //! ```text
@@ -99,8 +103,8 @@ pub enum Stride {
 }
 
 impl Stride {
-    /// A step is at most this part of the time since the last new call. That bounds how much a timer
-    /// that a new call has started can be late.
+    /// Returns N, where a step grows to 1/N of the time since the last new call. That bounds how
+    /// much a timer that a new call has started can be late.
     fn growth(self) -> u32 {
         match self {
             Self::Careful => 8,
@@ -138,6 +142,7 @@ struct Recurrence {
 }
 
 impl Recurrence {
+    /// Returns whether the call is a periodic write that was last seen within three periods.
     fn is_recurring_write(&self, now: Instant) -> bool {
         self.is_write && self.count >= ROUTINE && now - self.last < 3 * self.period
     }
@@ -235,6 +240,7 @@ pub struct Course {
     stride: Stride,
     started: Instant,
     end: Instant,
+    /// For how long after a new call the steps stop at every deadline.
     exact: Duration,
     is_idle: bool,
     /// See [`Self::rule_out_sweepers`].
@@ -316,6 +322,7 @@ impl Course {
 
     /// Returns the next step, or `None` if the wait has used up its steps.
     pub fn next_step<K: Eq + Hash>(&mut self, pace: &Pace<K>, now: Instant) -> Option<Step> {
+        // The clock has taken the leap that was last proposed, so a new stretch begins.
         if self.landing.take().is_some_and(|landing| now >= landing) {
             self.has_leaped = true;
             self.stretch_start = now;
@@ -324,6 +331,8 @@ impl Course {
         let heartbeat = pace.heartbeat(now);
         let calls = pace.total - *self.earlier_calls.get_or_insert(pace.total);
         self.pay(heartbeat, calls, now)?;
+        // Steps are exact shortly after a new call. After that, they grow with the quiet time,
+        // unless a leap is due.
         let quiet = (now - pace.latest_new).saturating_sub(self.exact);
         if quiet.is_zero() {
             self.exact_steps += 1;
@@ -346,6 +355,10 @@ impl Course {
     }
 
     /// Counts a step. Returns `None` if the wait must end.
+    ///
+    /// A careful wait that has used up its steps or calls continues as a fast one with a new
+    /// budget. The wait ends instead if it is already fast, or has covered less than
+    /// `SHORT_TIMERS`.
     fn pay(&mut self, heartbeat: Duration, calls: u32, now: Instant) -> Option<()> {
         let Some(cost) = &mut self.cost else {
             return Some(());

@@ -7,6 +7,9 @@
 //! | A port or Unix socket of the rehearsal | Itself |
 //! | A host in the table, without a port | That entry's target |
 //! | Any other | Nowhere, and it is reported |
+//!
+//! A *fixed port* is one that the program has chosen itself, such as 8080. This module also decides
+//! which address a process really binds, and which name a DNS query stands for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -182,6 +185,8 @@ impl Policy<'_> {
         Some(Route::Redirect(SocketAddr::new(ip, port)))
     }
 
+    /// Returns the route of the table entry for the host of `to` and exactly this `port`. With
+    /// `None`, only the entries without a port match. Datagrams skip the proxies, which use TCP.
     fn declared_route(
         &self,
         transport: Transport,
@@ -205,8 +210,10 @@ impl Policy<'_> {
         })
     }
 
+    /// Returns the route to a port that the harness or a process of this rehearsal has opened.
     fn route_to_own_port(&self, transport: Transport, to: SocketAddr) -> Option<Route> {
         let ip = to.ip();
+        // The address of a host name is a loopback address too, but it stands for that host.
         if self.owned.names.of(ip).is_some() {
             return None;
         }
@@ -266,6 +273,9 @@ impl Policy<'_> {
     }
 
     /// Returns the address to bind in place of `asked`. Port 0 lets the kernel choose.
+    ///
+    /// A container has its own network, so it keeps its port. A host process gets a private port in
+    /// place of a fixed TCP port. The address of a host name is replaced in both cases.
     pub(crate) fn bind_address(&self, transport: Transport, asked: SocketAddr) -> SocketAddr {
         let mut address = asked;
         let is_name = self.owned.names.of(asked.ip()).is_some();

@@ -128,7 +128,8 @@ impl Scope {
     pub fn reports(&self) -> Vec<Report> {
         let state = self.state();
         let owned = &state.owned;
-        // A process may poll an address until another one listens there.
+        // A process may poll an address until another one listens there. A connection is therefore
+        // not reported if its address belongs to the rehearsal by now.
         let is_now_owned = |member: &Member, address: &Endpoint| match address.port {
             None => {
                 owned.sockets.contains(&address.host)
@@ -275,6 +276,8 @@ impl Routes {
         self.scope.state().has_unknown_files = true;
     }
 
+    /// Records `event`, unless it is an exact duplicate or exceeds a limit. Connections to one
+    /// address are not duplicates if their source ports differ.
     pub(crate) fn report(&self, event: Event) {
         let mut state = self.scope.state();
         let events = &mut state.members[self.index].events;

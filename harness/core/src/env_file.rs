@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub type Variables = BTreeMap<String, String>;
 
-/// Stands for the value of a required variable that is not set, followed by its name. The value
-/// often turns out to be unnecessary, as with the password of a database.
+/// The start of `TODO_NAME_HERE`, which replaces a required variable (`${NAME:?}`) that is not set.
+/// That is not an error, because the value often turns out to be unnecessary, as with the password
+/// of a database.
 const UNSET: &str = "TODO_";
 
 /// Returns the required variables that `text` still has no value for.
@@ -76,6 +77,13 @@ fn closing_brace(text: &str) -> Option<usize> {
     None
 }
 
+/// Evaluates the text between `${` and `}`.
+///
+/// - `NAME-other` gives `other` if the variable is not set.
+/// - `NAME+other` gives `other` if the variable is set, and otherwise nothing.
+/// - `NAME?error` gives `TODO_NAME_HERE` if the variable is not set.
+///
+/// With a colon, as in `NAME:-other`, an empty variable counts as not set.
 fn expression(text: &str, variables: &Variables) -> Result<String, String> {
     let end = name_end(text);
     let (name, modifier) = text.split_at(end);

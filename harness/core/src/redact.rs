@@ -38,8 +38,9 @@ const DOTS: &[u8] = b"...";
 const MIN_PATTERN_LEN: usize = 3;
 /// The most bytes that `Redactor::drain` holds back for a possibly incomplete secret.
 const MAX_PENDING: usize = 64 * 1024;
-/// The texts that always come before a secret. Most are the parameters of a presigned URL, in versions
-/// 4 and 2 of the signature. A process may log the others before a proxy has seen their values.
+/// The texts that always come before a secret. The last six are the parameters of a presigned URL,
+/// in versions 4 and 2 of the signature. A process may log the others before a proxy has seen their
+/// values. `uthorization` lacks its first letter, so it matches with both `A` and `a`.
 const SECRET_PREFIXES: [&str; 12] = [
     "Bearer ",
     "uthorization: Basic ",
@@ -263,6 +264,8 @@ impl Redactor {
         }
     }
 
+    /// Masks a credential that was seen in a request, unless it could occur by chance in other
+    /// text.
     fn add_sent(&self, value: &str) {
         if is_distinctive(value) && !self.read().patterns.contains_key(value.as_bytes()) {
             let forms = encodings(value);
@@ -461,6 +464,8 @@ impl Redactor {
         self.scan_once(input, end, purpose, &mut values)
     }
 
+    /// Replaces each match in `input`, and adds the values of sensitive JSON members to `values`.
+    /// Stops early at a match that needs more input. The result is like that of `scan`.
     fn scan_once<'i>(
         &self,
         input: &'i [u8],
@@ -564,6 +569,9 @@ impl State {
     }
 
     /// Finds the pattern that matches at the start of `rest`.
+    ///
+    /// A secret that was cut off is tried first, and then the longest whole pattern that applies to
+    /// `purpose`. The offsets in the result are relative to `rest`.
     fn find(&self, rest: &[u8], end: InputEnd, purpose: Purpose) -> Match<'_> {
         let applies = |rule: &Rule| match (rule, purpose) {
             // A short value in quotes can equal a quoted name, and can be learned at any time.
@@ -571,13 +579,14 @@ impl State {
             (Rule::Learned(_) | Rule::Member, _) => purpose == Purpose::Display,
             _ => true,
         };
+        // Wait for more input if all of `rest` is the start of a longer pattern.
         let after = self.patterns.range::<[u8], _>((Included(rest), Unbounded));
         let after = after.take(2).find(|(pattern, _)| pattern[..] != *rest);
         if end == InputEnd::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
             return Match::Incomplete;
         }
-        // The map is sorted, so the pattern that shares the longest prefix with `rest` comes
-        // directly before or after `rest`.
+        // Look for the start of a secret that was cut off, as in `s3cr3t-t…`. The map is sorted, so
+        // the pattern that shares the longest prefix with `rest` comes directly before or after it.
         for (pattern, rule) in after.into_iter().chain(self.at_or_before(rest)) {
             let shared = common_prefix(pattern, rest);
             let is_truncated = rest[shared..].starts_with(ELLIPSIS)
@@ -593,6 +602,8 @@ impl State {
                 }
             }
         }
+        // Look for the longest pattern that `rest` starts with. If the nearest pattern does not
+        // fit, only one within their common prefix can, so the search continues with that prefix.
         let mut prefix = rest;
         while let Some((pattern, rule)) = self.at_or_before(prefix) {
             let shared = common_prefix(pattern, prefix);

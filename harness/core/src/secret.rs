@@ -90,6 +90,9 @@ pub fn is_distinctive(value: &str) -> bool {
 }
 
 /// Returns whether `value` looks like a generated token. A UUID does not, because it is usually an ID.
+///
+/// A token has a long run without `-`, `.` or `_`, which has at least three digits but is not a
+/// number.
 pub fn is_token(value: &str) -> bool {
     let is_random = |run: &str| {
         let digits = run.bytes().filter(u8::is_ascii_digit).count();

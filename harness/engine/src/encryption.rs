@@ -31,7 +31,7 @@ pub(crate) struct Encryption {
     authority: OnceLock<Arc<Authority>>,
     /// The dependencies whose proxies accept TLS from the system under test.
     accepted: BTreeSet<DependencyName>,
-    /// Those of them whose placeholders ask for TLS.
+    /// The dependencies in `accepted` whose URL placeholders get a TLS scheme, such as `https`.
     offered: BTreeSet<DependencyName>,
     /// The mail servers whose clients start with the handshake.
     implicit: BTreeSet<DependencyName>,

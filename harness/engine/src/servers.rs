@@ -1,4 +1,7 @@
 //! Starts the servers of a run and assigns them to rehearsals.
+//!
+//! A rehearsal normally gets a *lease* on a shared server: its own database or queues there. A
+//! *template* is the prepared database from which those databases are copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -326,6 +329,9 @@ impl Servers {
         provision_request: &ProvisionRequest,
     ) -> Result<ProvisionedDependency, ProvideError> {
         let server_context = self.server_context(name, Some(provision_request));
+        // A server is dedicated if it must follow this rehearsal's clock, if its provider always
+        // wants that for an embedded server, or if the rehearsal asks for it.
+        //
         // A rehearsal asks for a dedicated server so that a fault can kill that server. An external
         // server must never be killed, so the rehearsal gets a new embedded server in its place.
         let clock_scope = (provision_request.time.clock()).and(self.providers[name].clock_scope());

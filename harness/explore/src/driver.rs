@@ -107,8 +107,8 @@ fn run(
     let tester = Tester::new(&behavior, interrupt, sender)?;
     let mut plan = make_plan(&behavior, &tester)?;
     if let Some(id) = &request.point {
-        // A pair is planned from the outcome of its first fault, so that fault is tested alone
-        // first.
+        // The ID of a pair of faults has the form `FIRST-SECOND`. A pair is planned from the
+        // outcome of its first fault, so that fault is tested alone first.
         let first = id.split('-').next().unwrap_or_default();
         let test = select(std::mem::take(&mut plan.tests), first);
         plan.tests = vec![test.ok_or_else(|| ExploreError::UnknownPoint(id.clone()))?];
@@ -260,7 +260,8 @@ impl Run<'_> {
                 Some(outcome) => {
                     outcomes.insert(index, outcome.clone());
                 }
-                // To inspect a pair, its first fault is tested alone before.
+                // Only the requested test is inspected. If that is a pair, its first fault runs
+                // alone before it, as an ordinary test.
                 None if request.inspect && test.then.is_some() == request.pairs.is_some() => {
                     let outcome = self.tester.inspect(test, |inspection| {
                         (self.on_progress)(Progress::Inspecting(inspection));

@@ -211,6 +211,7 @@ impl Recorder<'_> {
     /// Answers a request, and returns its sample if it has led to a job.
     async fn record(&mut self, (head, body, client): Turn) -> Result<Option<Sample>, HarvestError> {
         let mut sample = self.rehearsal.dump().await?;
+        // Skip the calls so far, which do not belong to this request.
         self.seen += self.rehearsal.answered_calls(self.seen).len();
         // The client may have given up, but the request has had its effect.
         let _ = client.send(self.upstream.forward(&head, body.clone()).await);
@@ -226,6 +227,7 @@ impl Recorder<'_> {
             headers: headers.collect(),
             body: Content(body.to_vec()),
         });
+        // Watch the request's work until one period of `QUIET` passes without a write.
         let mut has_enqueued = false;
         for _ in 0..MAX_WAITS {
             tokio::time::sleep(QUIET).await;

@@ -108,7 +108,8 @@ pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, HarvestError> {
     sample::list(directory).map_err(HarvestError::at(directory))
 }
 
-/// Returns the name of `sample` without its number.
+/// Returns the name of `sample` without its number, such as `send_mail#` for a job's message. A
+/// request gets `send_mail#request`, or `POST-orders#request` if its job is unknown.
 fn prefix_of(sample: &Sample) -> String {
     let route = sample.request.as_ref().map(|request| {
         let path = request.path.split('?').next().unwrap_or_default();

@@ -180,6 +180,7 @@ impl Draft {
         if let Some(gap) = &self.submit_gap {
             write_todos(&mut text, &[Todo::Gap(gap.clone())], "  ");
         }
+        // With a gap, the suggested `submit` is commented out, and `submit: none` follows it.
         let indent = self.submit_gap.as_ref().map_or("  ", |_| "  # ");
         let mut submit = "  submit:".to_owned();
         match &self.submit {
@@ -340,6 +341,8 @@ impl Dependency {
         }
     }
 
+    /// Returns the YAML mapping that declares `queue`. For example, `jobs+doing` on Redis becomes
+    /// `{ list: jobs, processing: doing }`.
     fn queue_keys(&self, queue: &str) -> String {
         let is_renamed = self.queue_name(queue) != queue;
         match (self.protocol, queue.split_once('@'), queue.split_once('+')) {

@@ -80,6 +80,9 @@ fn named_queues(preset: &Preset, args: &[&str]) -> Vec<String> {
 }
 
 /// Sets `uses` and `consumes`. `uses` is the value of `--uses`.
+///
+/// First finds the workers. Then adds each worker's queues to its broker. `consumes` is set last,
+/// because a worker names just the broker if it takes all of that broker's queues.
 pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitError> {
     let chosen = uses.map(find_preset).transpose()?;
     let mut workers: Vec<(usize, &Preset, Vec<String>)> = Vec::new();
@@ -100,6 +103,7 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
             draft.dependencies[broker].uses = Some(preset.name.clone());
         }
     }
+    // For each dependency: whether it had queues before the loop below added any.
     let declared: Vec<bool> = draft
         .dependencies
         .iter()
@@ -170,6 +174,9 @@ fn find_preset(name: &str) -> Result<&'static Preset, InitError> {
 /// Returns the dependency that most likely holds the jobs of `worker`.
 fn find_broker(draft: &Draft, preset: &Preset, worker: &Process) -> Option<usize> {
     let protocols = preset.protocols();
+    // The lowest rank wins, and `false` sorts first. In order of importance, a broker has queues,
+    // has a name such as `broker`, is named after the library, and is not a cache. Its protocol
+    // breaks a tie. The names of the worker's variables that refer to it count as names too.
     let rank = |one: &Dependency| {
         let names = worker
             .environment

@@ -79,6 +79,8 @@ fn refer(prefix: &str, template: &str, secrets: &[Secret]) -> String {
     let mut rest = template;
     while let Some(first) = rest.chars().next() {
         let found = secrets.iter().filter(|secret| secret.starts(&text, rest));
+        // The longest secret wins, because it may contain a shorter one. Among equally long ones,
+        // prefer the secret with the name of the variable that is being assigned.
         let best = found.min_by_key(|secret| {
             (
                 Reverse(secret.value.len()),
@@ -125,6 +127,8 @@ pub(super) fn replace(draft: &mut Draft, root: &Path, files: &[PathBuf], env: &V
         .iter_mut()
         .flat_map(|command| &mut command.environment)
     {
+        // Replace the known secrets first. A secret that is still in the value after that has no
+        // other source, so the whole value moves to `OWN_FILE`.
         *template = refer(&format!("{name}="), template, &secrets);
         if let Ok(parsed) = Template::parse(template)
             && let Ok(value) = parsed.render(&|_| None)
@@ -144,6 +148,7 @@ pub(super) fn replace(draft: &mut Draft, root: &Path, files: &[PathBuf], env: &V
             }
         }
     }
+    // Arguments come last, because they can repeat a secret that the loop above has found.
     let arguments = commands.into_iter().map(|command| &mut command.args);
     for argument in arguments.chain(&mut draft.build).flatten() {
         *argument = refer("", argument, &secrets);

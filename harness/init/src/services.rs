@@ -111,6 +111,7 @@ pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &m
                 continue;
             }
         };
+        // Only dependencies get here. The service's host names become addresses of the dependency.
         let dependencies = &mut converter.draft.dependencies;
         for host in [*name]
             .into_iter()
@@ -206,6 +207,8 @@ struct Converter<'c> {
 }
 
 impl Converter<'_> {
+    /// Adds a service as a dependency, and returns its index in `draft.dependencies`. The SQL files
+    /// that are mounted in `INITDB_DIR` become `prepare` commands.
     fn dependency(&mut self, name: &str, protocol: &'static str) -> usize {
         let service = &self.compose.services[name];
         let image = match protocol {
@@ -264,6 +267,8 @@ impl Converter<'_> {
         index
     }
 
+    /// Converts a service to a process or a `prepare` command. The image supplies the entry point,
+    /// the command and the port if the service does not set them.
     fn program(&mut self, name: &str, role: Role) -> Process {
         let service = &self.compose.services[name];
         let image = self.image(name, service);
@@ -275,7 +280,8 @@ impl Converter<'_> {
             todos.push(Todo::Gap(PULL.to_owned()));
         }
         let mut config = config.unwrap_or_default();
-        // Such an entry point is a script in the image, which ends by running the command.
+        // On the host, drop an entry point whose path does not exist. It is taken to be a script in
+        // the image, which ends by running the command.
         if !in_containers
             && config
                 .entrypoint
@@ -297,6 +303,8 @@ impl Converter<'_> {
         if args.is_empty() && todos.is_empty() {
             todos.push(Todo::Gap(NO_COMMAND.to_owned()));
         }
+        // Choose the port. That of the health check wins, unless the command starts a library's
+        // worker. The image's port is a fallback only if the service runs the image's own command.
         let health = service.health.as_deref().and_then(listen::health_check);
         let mut port = service.ports.first().copied();
         if let Some((checked, _)) = health.as_ref()
@@ -500,6 +508,8 @@ fn official_image(image: &str) -> String {
     }
 }
 
+/// Guesses what a service is for. The first rule that applies wins: services that do not run, then
+/// those that run once, then workers. The image decides only for the rest.
 fn role(compose: &Compose, name: &str) -> Role {
     let service = &compose.services[name];
     let others = || compose.services.values();

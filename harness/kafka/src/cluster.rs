@@ -47,7 +47,8 @@ pub(crate) struct State {
     pub(crate) undeclared: BTreeSet<Subscription>,
     /// The queues for which each process has made a `Subscribe` call.
     pub(crate) announced: BTreeMap<Caller, BTreeSet<String>>,
-    /// The latest end of each handover, by the process and the group that it has lost.
+    /// A *handover* keeps a process out of a group whose partitions it has lost, so that a peer
+    /// gets them. This is the deadline of each, by process and group.
     handovers: BTreeMap<(Caller, String), Instant>,
     /// See [`BACKGROUND_WORK`].
     busy_until: Instant,
@@ -225,7 +226,8 @@ impl Cluster {
         self.evict(|member| member.caller == *caller).await
     }
 
-    /// Takes the partitions of `group` from a running process.
+    /// Takes the partitions of `group` from a running process. Returns the receipts of the records
+    /// that the process loses.
     pub(crate) async fn hand_over(
         &self,
         caller: &Caller,

@@ -2,6 +2,9 @@
 //!
 //! Every write passes through the proxy, and the ledger changes only after the broker has confirmed
 //! it. So the harness can read the state at any time without asking the broker.
+//!
+//! A *queue* of the manifest is a topic as one group, or a consumer without a group, reads it. A
+//! record is stored once, and becomes one *message* in each queue that can see it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +62,7 @@ enum Progress {
     Waiting,
     /// The reply with the record has not reached its consumer yet.
     Sending,
+    /// The consumer has received the record, and has not tried to commit it.
     Held,
     /// Its consumer has tried to commit it. kafkajs repeats a failed commit only with the next
     /// record, so this counts as finished for as long as that consumer keeps the partition.
@@ -74,6 +78,8 @@ struct Message {
 }
 
 impl Message {
+    /// Identifies the latest delivery. For example, `orders[0]@7#2` is the second delivery of
+    /// offset 7 in partition 0 of the queue `orders`.
     fn receipt(&self) -> String {
         format!("{}#{}", self.item.message_id, self.consumers.len())
     }
@@ -270,6 +276,7 @@ impl Ledger {
             .filter(move |(id, _)| queues[&id.queue].group.as_deref() == Some(group))
     }
 
+    /// Returns the group's messages before the offset of `commit` that are not `Finished` yet.
     fn covered_by<'a>(&'a mut self, commit: &'a Commit) -> impl Iterator<Item = &'a mut Message> {
         self.of_group(&commit.group)
             .filter(|(id, message)| {
@@ -414,6 +421,8 @@ impl Ledger {
             })
     }
 
+    /// Returns whether a group gets two messages from one partition, however the producer chooses
+    /// it. That is so if the queue declares one partition, or if the records have the same key.
     fn are_ordered(&self, one: &MessageId, other: &MessageId) -> bool {
         let queue = &self.queues[&one.queue];
         let key = &self.record(one).key;

@@ -153,6 +153,7 @@ fn step_completion(
                     .names()
                     .find(|(other_kind, _)| *other_kind == kind)
                     .map(|(_, names)| names);
+                // In a snippet, `${1:int}` is a placeholder, and `${1|a,b|}` is a choice.
                 let choices = match names {
                     None => format!(":{kind}"),
                     Some([]) if library.accepts_quoted(kind) => ":\"call\"".to_owned(),

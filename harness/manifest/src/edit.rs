@@ -39,7 +39,7 @@ pub struct EditError {
     pub reason: &'static str,
 }
 
-/// An editor for the text of a manifest. It can add content, but never removes any.
+/// An editor for the text of a manifest. It adds content. Only `replace_flag` overwrites any.
 ///
 /// A `path` argument is a sequence of keys, starting at the top level.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -286,6 +286,8 @@ impl Editor {
         self.text[line..offset].chars().count()
     }
 
+    /// Returns the style of `node`, from the first character after its key's colon. Returns `None`
+    /// if something else is on that line, such as an anchor, an alias or a tag.
     fn style(&self, node: &Node, root: bool) -> Option<Style> {
         if root {
             let flow = self.text[node.span.offset.min(self.text.len())..].starts_with('{');
@@ -325,6 +327,9 @@ impl Editor {
         })
     }
 
+    /// Returns the offset after the last line of the block that starts at `from`. `is_inside` gets
+    /// the indentation and the trimmed text of each line. Trailing blank lines and comments are
+    /// left out.
     fn end_of(
         &self,
         from: usize,
@@ -383,6 +388,7 @@ impl NewValue {
 
     fn to_block(&self, key: &str, column: usize, comment: &[String], newline: &str) -> String {
         let mut lines = String::new();
+        // Below the top level, a single comment goes at the end of a one-line value.
         if let (Self::Line(line), [comment], true) = (self, comment, column > 0) {
             let _ = write!(lines, "{:column$}{key}: {line} # {comment}{newline}", "");
             return lines;

@@ -86,6 +86,8 @@ impl FaultSteps {
         let process_of = |index: &usize| self.categories[*index].1.as_deref();
         let mut removed_steps = faults.to_vec();
         for (index, (category, process)) in self.categories.iter().enumerate() {
+            // A follow-up step belongs to the faults that affect the same process. It is removed
+            // with them, unless a fault that stays in the scenario affects that process too.
             let follows_removed = || {
                 faults
                     .iter()

@@ -37,6 +37,8 @@ pub(crate) struct RunOutcome {
 }
 
 impl RunOutcome {
+    /// Summarizes a run. If the scenario failed in several ways, a violated rule takes precedence
+    /// over a failed expectation, and that over a timeout.
     pub(crate) fn from_outcome(outcome: &ScenarioOutcome) -> Self {
         let verdict = if outcome.ran {
             outcome.verdict

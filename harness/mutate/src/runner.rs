@@ -22,7 +22,8 @@ use crate::error::MutateError;
 use crate::mutant::BuildChange;
 use crate::progress::Progress;
 
-/// A callback that is called whenever a scenario finishes.
+/// A callback that is called whenever a scenario finishes. It receives the progress callback, the
+/// scenario's index in the list that was run, and the outcome.
 pub(crate) type OnFinished<'e> =
     dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
 

@@ -66,6 +66,7 @@ impl<'a> Schedule<'a> {
         round.retain(|half| !half.mutants.is_empty());
         let mut shared: BTreeMap<usize, Vec<Vec<usize>>> = BTreeMap::new();
         for (index, waiting) in self.waiting.iter_mut().enumerate() {
+            // A mutant whose batch was split gets no new scenarios until that batch is resolved.
             let is_halved = round.iter().any(|half| half.mutants.contains(&index));
             if is_halved || !needs_runs(index) || waiting.scenarios.is_empty() {
                 continue;

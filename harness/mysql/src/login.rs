@@ -111,6 +111,8 @@ pub(crate) async fn log_in(
     let mut flags = session_flags & SESSION_FLAGS | LOGIN_FLAGS;
     flags.set(Flags::CLIENT_CONNECT_WITH_DB, login.database.is_some());
     flags.set(Flags::CLIENT_SSL, secure.is_some());
+    // The login starts with 32 fixed bytes: the capabilities, the maximum packet size, the
+    // collation and a filler. Sent alone, these bytes ask the server to start TLS.
     let mut answer = Vec::new();
     let mut sequence = 1;
     answer.put_u32_le(flags.bits());
@@ -134,6 +136,7 @@ pub(crate) async fn log_in(
             .flat_map(|database| database.bytes().chain([0])),
     );
     answer.extend(challenge.plugin.iter().chain(&[0]));
+    // Send the login, and then answer each request of the server until it accepts or refuses.
     let password = || login.password.bytes().chain([0]);
     loop {
         server
@@ -147,6 +150,7 @@ pub(crate) async fn log_in(
         }
         answer = match &*reply {
             [OK | ERROR, ..] => return Ok(reply),
+            // The server switches to another plugin, and sends its name and a new nonce.
             [EOF, switch @ ..] => {
                 let mut parts = switch.splitn(2, |byte| *byte == 0).map(Vec::from);
                 (challenge.plugin, challenge.nonce) =
@@ -157,6 +161,8 @@ pub(crate) async fn log_in(
             // MySQL needs the password itself at the first login after each start.
             PASSWORD_NEEDED if secure.is_some() => password().collect(),
             PASSWORD_NEEDED => REQUEST_PUBLIC_KEY.to_vec(),
+            // The server has sent the public key that was requested. It expects the password XORed
+            // with the nonce, and encrypted with that key.
             [1, key @ ..] => {
                 let mixed: Vec<u8> = password()
                     .zip(challenge.nonce.iter().cycle())

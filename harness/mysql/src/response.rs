@@ -85,6 +85,11 @@ impl Response {
         Ok(())
     }
 
+    /// Records one packet and returns what must follow it, or `None` if the packet does not fit.
+    ///
+    /// A statement's result is either one OK packet, or this sequence: the number of columns, a
+    /// packet for each column, EOF, a packet for each row, EOF. An error ends the response at any
+    /// point.
     fn read(&mut self, payload: &[u8]) -> Option<Expected> {
         let first = *payload.first()?;
         let mut fields = ParseBuf(&payload[1..]);

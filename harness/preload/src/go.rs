@@ -145,6 +145,8 @@ impl Tables {
             if frames.last()?.function == "runtime.goexit" {
                 break;
             }
+            // `PCSP` gives the size of the frame at this position. The return address follows the
+            // frame, and the caller's frame follows that.
             let size = self.value(function, PCSP, position)?;
             counter = self.memory.number(stack, size, 8)?;
             stack += size + 8;
@@ -170,6 +172,8 @@ impl Tables {
         Some(())
     }
 
+    /// Returns the address of the `inlinedCall` record for the code at `position`, or `None` if
+    /// that code was not inlined into `function`.
     fn inlined_call(&self, function: u64, position: u64) -> Option<u64> {
         let count = self
             .field(function, NPCDATA)

@@ -299,8 +299,9 @@ impl Child {
         Self::start_with(spec, registry, |_, _| None::<(Pid, ())>).await
     }
 
-    /// Like [`Self::start`], but `copy` may provide a contained process, with a value to keep until
-    /// that process has exited.
+    /// Like [`Self::start`], but first lets `copy` provide the process, for example by forking a
+    /// snapshot. `copy` is called only if `spec` has `routes`. It returns the PID and a value to
+    /// keep until that process has exited, or `None` to have the program started as usual.
     pub(crate) async fn start_with<T>(
         spec: ProcessSpec,
         registry: &Registry,

@@ -220,7 +220,8 @@ impl Snapshot {
                     discard(candidate);
                     drop(waiter);
                 }
-                // A copy may remember the scout's PID, so no other process could be allowed to get it.
+                // Reap the scout only now. A copy may remember the scout's PID, and no other
+                // process can get that PID until the scout is reaped.
                 Some(reap(scout))
             })?;
         Ok(result.recv().ok())
@@ -233,6 +234,8 @@ impl Snapshot {
         let _ = ended.recv();
     }
 
+    /// Asks the snapshot for a copy with the marker, output and clock of `launch`. Returns `None`
+    /// if no copy was made.
     fn copy(&self, launch: &Launch, routes: &Routes, clock: &OsStr) -> Option<(Pid, Relative)> {
         let marker = launch.marker?.number();
         let relative = self.family.add(marker, routes.clone());
@@ -262,7 +265,8 @@ impl Snapshot {
 fn last_candidate(channel: &mut UnixStream, scout: Pid) -> Option<Pid> {
     let mut last = None;
     while let Some(candidate) = read_pid(channel) {
-        // It may not have run yet, and must not die with the scout's group.
+        // The scout's process group is killed below. Move the candidate to its own group here,
+        // because it may not have run yet.
         let _ = setpgid(candidate, candidate);
         if let Some(earlier) = last.replace(candidate) {
             discard(earlier);

@@ -231,6 +231,8 @@ async fn handle_announcement(
             | RequestAction::ForwardTwice
             | RequestAction::ForwardWithBody(_),
         ) => {
+            // There is nothing to send. Passing through the gate still ensures that a process that
+            // is about to be killed does not reach the stage.
             let forwarded = context.proxy.gate.forward(async { Ok(()) }).await;
             let extent = forwarded.unwrap_or(Extent::Nothing);
             interceptor.on_event(ProxyEvent::Forwarded(&call, extent));

@@ -51,6 +51,8 @@ pub fn to_results(
     let Some((summary, shard)) = summary else {
         return RecordedResults::new(run.clone(), result, Vec::new());
     };
+    // Decide the verdict. `gate` is the result of `--check`. A line about something that the
+    // exploration did not look at fails the run. The other lines are shown with the coverage.
     let lines = summary.gate.into_iter().flat_map(|gate| &gate.lines);
     let (unchecked, lines): (Vec<_>, Vec<_>) =
         lines.partition(|(status, _)| status.is_blind_spot());
@@ -72,6 +74,7 @@ pub fn to_results(
             .push(Evidence::new(Exit::Inconclusive, shortfall).with_finding(INCOMPLETE));
         result.exit = Exit::Inconclusive;
     }
+    // Describe the coverage.
     let facts = std::iter::once(("tested", summary.coverage()));
     let facts = facts
         .chain(summary.facts(true))
@@ -80,6 +83,8 @@ pub fn to_results(
         .into_iter()
         .map(|(status, text)| Fact::new(&status.to_string(), text));
     result.coverage = Some(lines.chain(facts).collect());
+    // Add a scenario for each planned test, and for each pair of faults that was tested. `rerun`
+    // has one command per scenario, so its length is the index of the next scenario.
     let outcomes = || summary.outcomes.iter();
     let by_key: HashMap<TestKey, &Outcome> = outcomes()
         .map(|outcome| (outcome.test.key(), outcome))
@@ -116,7 +121,8 @@ pub fn to_results(
     result.findings = summary.findings();
     result.jobs = summary.jobs(&result.findings);
     for finding in &mut result.findings {
-        // A test that has not run is a scenario too, so the two lists have different indexes.
+        // Convert indexes into `summary.outcomes` to indexes into `result.scenarios`. They differ
+        // because a test that has not run is a scenario too.
         let keys = finding
             .tests
             .iter()
@@ -147,6 +153,7 @@ fn to_scenario_outcome(outcome: &Outcome, summary: &Summary<'_>) -> ScenarioOutc
         duration: outcome.duration,
         ..ScenarioOutcome::skipped()
     };
+    // The verdicts differ if `--check` accepts this result as known.
     if summary.verdict_of(outcome) != verdict {
         converted.accept();
         converted.label = Some(format!("{} (known)", outcome.mark));

@@ -48,6 +48,9 @@ pub(crate) fn missing(manifest: &Manifest, path: &OsStr) -> Vec<String> {
     commands.into_iter().filter_map(describe).collect()
 }
 
+/// Returns the command's program if it is missing, or else its script if that is missing, such as
+/// `worker.py` in `python worker.py`. A command that sets its own `PATH` is assumed to find its
+/// program there.
 fn missing_file(command: &Command, root: &Path, path: &OsStr) -> Option<String> {
     // A word with a placeholder is known only in a rehearsal.
     let word = |index: usize| command.words.get(index)?.render(&|_| None).ok();

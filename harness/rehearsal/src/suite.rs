@@ -188,6 +188,9 @@ impl Suite {
         Ok(())
     }
 
+    /// Opens the environment and validates the manifest's queries. With `strict`, a missing table
+    /// or column is an error too, provided that the manifest has `prepare` commands. Otherwise it
+    /// is allowed, because a process may create its tables at startup.
     async fn open(
         &self,
         run: &RunInfo,
@@ -267,6 +270,8 @@ impl Project for Suite {
     fn skip_reason(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
         // Ignore an invalid driver name here, because `prepare` reports it.
         let driver = self.driver(run).ok()?;
+        // A scenario that is tagged with drivers, such as `@containers`, runs only with one of
+        // them.
         let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
         let other = DriverKind::ALL.iter().copied().find(tagged)?;
         (!tagged(&driver.name)).then(|| format!("requires `--driver {other}`"))

@@ -85,6 +85,10 @@ impl<T: Send + 'static, E: Send + 'static> Scheduler<T, E> {
             && released < max.saturating_mul(MAX_RELEASED_PER_SLOT)
     }
 
+    /// Starts `job` on a thread named `name`. It does not check `has_free_slot`.
+    ///
+    /// When the job returns or panics, its `Slot` is dropped, which sends `Message::Exited`. Call
+    /// `join` then to get the result and free the slot.
     pub fn spawn(
         &mut self,
         id: usize,

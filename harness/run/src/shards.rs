@@ -209,6 +209,8 @@ impl ShardFile {
             && !directory.join(MERGED).exists()
     }
 
+    /// Names the first thing that shows that two shards are not from the same run. The commit and
+    /// the work are compared only if both shards know them.
     fn difference(&self, other: &Self) -> Option<&'static str> {
         let works = self.work.as_ref().zip(other.work.as_ref());
         let commits = self.commit.as_ref().zip(other.commit.as_ref());
@@ -305,6 +307,7 @@ impl Shards {
         {
             return Err(error.into());
         }
+        // Compare with a shard that knows its work, because an unknown `work` matches any other.
         let planned = files.iter().find(|(_, file)| file.work.is_some());
         let (first_run, first) = planned.unwrap_or(&files[0]).clone();
         let mut directories = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Carries out the actions. Each function runs on a thread that may block.
+//! Carries out S3 actions, such as `PutObject`, on the in-process store of one rehearsal. Start at
+//! `Service::perform`. Each function runs on a thread that may block.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -125,6 +126,8 @@ impl Request {
             .collect()
     }
 
+    /// Returns the request headers to store with an object, apart from its checksums. `aws-chunked`
+    /// is removed from `content-encoding`, because it describes only the upload.
     fn metadata(&self) -> BTreeMap<String, String> {
         let mut headers = self.headers.clone();
         headers.retain(|name, value| {
@@ -366,7 +369,8 @@ impl Service {
         )
     }
 
-    /// Keeps the store locked while it copies data, so that a condition and its write are atomic.
+    /// Carries out an action on a multipart upload that already exists. Keeps the store locked
+    /// while it copies data, so that a condition and its write are atomic.
     fn perform_multipart(
         &self,
         mut store: MutexGuard<'_, Store>,
@@ -400,6 +404,7 @@ impl Service {
         };
         match (*action, source) {
             (Action::CompleteMultipartUpload, _) => {
+                // A repeated request gets the same reply, and does not write the object again.
                 if upload.result.is_none() {
                     let (content, etag) = self.join_parts(upload, &request.xml()?)?;
                     self.put(
@@ -428,6 +433,7 @@ impl Service {
                 Ok(Response::no_content())
             }
             (Action::ListParts, _) => Ok(list_parts(id, upload, target)),
+            // `UploadPartCopy`, the only action with a source.
             (_, Some(source)) => {
                 let range = read_range(
                     request.header("x-amz-copy-source-range"),
@@ -441,6 +447,7 @@ impl Service {
                 Ok(response)
             }
             _ => {
+                // Only `UploadPart` is left.
                 upload.parts.insert(number()?, Arc::clone(&request.body));
                 Ok(stored(request))
             }
@@ -636,6 +643,9 @@ fn open_range(content: &Content, range: Option<Range<u64>>) -> io::Result<Take<F
     Ok(file.take(range.end - range.start))
 }
 
+/// Returns one page of keys. Keys that have the delimiter after the prefix are listed once, as a
+/// common prefix. With the delimiter `/`, the keys `a/1` and `a/2` give `a/`. The marker for the
+/// next page is the last name on this page.
 fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Failure> {
     let prefix = operation.argument("prefix");
     let delimiter = operation.argument("delimiter");

@@ -94,6 +94,7 @@ impl Operation {
         let has = |name| arguments.contains_key(name);
         let is_copy = header("x-amz-copy-source").is_some();
         let noun = if key.is_empty() { "Bucket" } else { "Object" };
+        // Builds a name for the error, such as `GetObjectTagging` for `GET /bucket/key?tagging`.
         let unsupported = || {
             [&method.to_lowercase(), noun, feature]
                 .map(capitalize)
@@ -172,6 +173,9 @@ impl Operation {
 }
 
 /// Returns the bucket in a host such as `invoices.s3.eu-west-1.amazonaws.com`.
+///
+/// The bucket is the part before `.s3.`, `.s3-` or `.localhost`. In any other host, it is the first
+/// label if that is one of `buckets`. `None` means that the bucket is in the path.
 fn bucket_in_host<'h>(host: &'h str, buckets: &[String]) -> Option<&'h str> {
     let host = host.rsplit_once(':').map_or(host, |parts| parts.0);
     let known = [".s3.", ".s3-"]

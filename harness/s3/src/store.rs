@@ -23,6 +23,7 @@ pub(crate) struct Content {
     file: TempPath,
     pub(crate) len: u64,
     pub(crate) md5: [u8; 16],
+    /// The cached result of the method `compared`.
     compared: OnceLock<Value>,
 }
 
@@ -168,7 +169,8 @@ impl Store {
         };
         let mut added = records(self, start)?;
         let mut removed = records(start, self)?;
-        // An object that was written again as it was has not changed.
+        // An object that was rewritten with the same content and headers is in both lists. It has
+        // not changed, so remove it from both.
         removed.retain(|old| {
             added
                 .iter()
@@ -176,6 +178,7 @@ impl Store {
                 .map(|at| added.remove(at))
                 .is_none()
         });
+        // An unfinished multipart upload counts as a change too.
         for Upload { bucket, key, .. } in self
             .uploads
             .values()

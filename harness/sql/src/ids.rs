@@ -77,8 +77,9 @@ impl<'m> IdSelector<'m> {
         ids
     }
 
-    /// Turns values into candidates. By default, a value that is more than one word, such as JSON,
-    /// is also searched for IDs.
+    /// Turns values into candidates. Without a correlation rule in the manifest, a value that is
+    /// more than one word, such as JSON, is also searched for IDs. The message IDs of queue tables
+    /// (`queue/value`) are not searched.
     pub(super) fn candidates(&self, values: Vec<String>) -> Vec<IdCandidate> {
         let is_searched = |value: &&String| {
             matches!(self.values, Values::Distinctive)

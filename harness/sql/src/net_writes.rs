@@ -47,6 +47,7 @@ pub(super) fn discount_removed_rows(executed: &mut [Execution]) {
 /// The inserts into one table.
 #[derive(Default)]
 struct Inserts<'s> {
+    /// Inserts that no `DELETE` has followed yet.
     fresh: Vec<&'s mut Statement>,
     /// Inserts whose row counts were already adjusted for a `DELETE` on this table. Further
     /// `DELETE` statements do not adjust them again.
@@ -63,6 +64,8 @@ fn apply_delete(inserted: &mut Statement, delete_values: &[&str], deleted: Optio
     }
     let insert_values = values(inserted);
     let known: BTreeSet<_> = insert_values.iter().collect();
+    // The `DELETE` must start with the same value as the insert, and use only inserted values. For
+    // example, `DELETE ... WHERE id = 7` matches `INSERT ... VALUES (7, 'a')`.
     let has_same_values = insert_values.first() == delete_values.first()
         && delete_values.iter().all(|value| known.contains(value));
     let is_fully_removed = has_same_values && !delete_values.is_empty() && deleted >= row_count;

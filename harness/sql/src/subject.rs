@@ -312,7 +312,8 @@ fn common_captures(stage: &Stage, statements: &[&Statement]) -> Captured {
 }
 
 /// Returns the subjects of a statement. Usually there is one subject for the whole statement. If
-/// `stage` captures values and the statement has several rows, there is one subject per row.
+/// `stage` captures values and the statement has several rows, there is one subject per row. These
+/// are the returned rows if `stage` captures result columns, and otherwise the input rows.
 ///
 /// Each subject starts with the captured values in `common`. Values from the subject's own rows
 /// override them.
@@ -330,12 +331,14 @@ fn subjects_for_statement(
         captured.extend(capture(&binds, subject_rows));
         captured
     };
+    // The stage captures columns of the result, so each returned row is a subject.
     if let (Some(returned), Some(_)) = (&statement.returned, stage.columns().next()) {
         let requested = selector.in_rows(&rows);
         let statement_captures = captured(&rows);
         let requested_set = requested.iter().collect();
         let row_subject = |row: &ReturnedRow| {
             let mut ids = selector.in_returned(row, &requested_set);
+            // With one row in and one row out, the IDs that the client sent belong to that row.
             if returned.len() == 1 && rows.len() == 1 {
                 ids.extend(requested.iter().cloned());
             }

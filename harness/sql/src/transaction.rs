@@ -88,6 +88,8 @@ impl Transaction {
         kinds: impl Iterator<Item = &'a StatementKind>,
         ends_implicit: bool,
     ) -> bool {
+        // Play the statements through. `block` is whether a `BEGIN` block is open, and `failed` is
+        // whether it has failed. `pending` is whether statements outside a block await a commit.
         let mut block = self.status != TransactionStatus::Idle;
         let mut failed = self.status == TransactionStatus::Failed;
         let mut pending = self.awaits_sync();

@@ -195,6 +195,8 @@ impl Broker {
                 }
                 let notify = inner.register(self, number, &options.queue, &mut waiter);
                 let mut notified = Box::pin(notify.notified_owned());
+                // Start listening while the lock is held, so that no wakeup is missed between the
+                // empty receive and the wait below.
                 notified.as_mut().enable();
                 let due = inner.state.next_due(&options.queue);
                 self.schedule_timer(&mut inner, due);

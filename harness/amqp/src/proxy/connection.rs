@@ -8,6 +8,10 @@
 //! example just before it kills the process. A *receipt* is the ID that the harness gives to one
 //! delivery.
 //!
+//! `run` is the event loop. A client's call goes through `begin_call`, `resume_call` (the decision
+//! before the call), `send`, `consume_reply` and `resume_call` again (the decision on the reply).
+//! A pushed delivery goes through `handle_broker_command`, `next_delivery` and `resume_delivery`.
+//!
 //! Channel 0 stands for the connection as a whole. A method whose name ends in `-ok` is the reply
 //! to the method without that suffix.
 
@@ -178,7 +182,7 @@ pub(super) struct AmqpConnection {
     wrote_to_broker: bool,
     /// Set while the broker hangs. The future resolves when the outage ends.
     hang: Option<BoxFuture<'static, ()>>,
-    /// Whether the broker is owed a heartbeat from the client.
+    /// Whether a heartbeat must be sent to the broker on the client's behalf.
     is_heartbeat_due: bool,
 }
 
@@ -240,6 +244,8 @@ impl AmqpConnection {
         self.context.proxy.interceptor.as_ref()
     }
 
+    /// Relays traffic until the connection must close, and returns the reason as the error. Each
+    /// iteration processes the buffered input, and then waits for one event.
     async fn run(&mut self) -> Result<Infallible, CloseReason> {
         self.read_protocol_header().await?;
         let tokens = (
@@ -414,6 +420,8 @@ impl AmqpConnection {
                 self.is_heartbeat_due = true;
                 continue;
             }
+            // This command has to wait behind the current call, so the broker would hear nothing
+            // from the client. See `Peer::claim_heartbeat`.
             self.is_heartbeat_due |=
                 self.heartbeat.is_some() && self.current.is_some() && self.broker.claim_heartbeat();
             self.from_client_bytes += command.bytes.len();
@@ -493,6 +501,7 @@ impl AmqpConnection {
         while self.current.is_none()
             && self.broker.is_connected()
             && self.broker.closing.is_empty()
+            // While the broker hangs, only a call may start. Other commands stay queued.
             && (self.hang.is_none() || self.is_call_next())
             && let Some(command) = self.from_client.pop_front()
         {
@@ -574,6 +583,8 @@ impl AmqpConnection {
         None
     }
 
+    /// Forwards a command that is not a call, and tracks the channels and the heartbeat timeout.
+    /// Replaces the client's login and virtual host if the harness has assigned others.
     async fn forward_non_call(&mut self, command: AmqpCommand) -> Result<(), CloseReason> {
         let is_answered = matches!(command.method, Method::Open { .. } | Method::Close { .. })
             || [id::START_OK, id::CHANNEL_OPEN].contains(&command.id);
@@ -614,7 +625,10 @@ impl AmqpConnection {
             .current
             .take()
             .expect("a held call should be the current call");
+        // `reply_frame` is the part of the broker's reply that the client gets. `replacement` is
+        // the reply that a fault injects instead.
         let (reply_frame, replacement) = match decision {
+            // The first copy of a duplicated publish is done, so send the second copy.
             Decision::After(_) if current.is_first_of_duplicate => {
                 current.is_first_of_duplicate = false;
                 return Ok(Some(current));
@@ -652,6 +666,8 @@ impl AmqpConnection {
         let Some(reply) = replacement else {
             return Ok(None);
         };
+        // An injected success, or an injected nack of a publish, becomes a publisher confirm if the
+        // client expects one. Any other injected error closes the channel or the connection.
         let AmqpCommand { channel, id, .. } = current.command;
         let outcome = match reply.get() {
             Some(AmqpReply { error: None, .. }) => id::ACK,
@@ -698,6 +714,8 @@ impl AmqpConnection {
         Err(CloseReason::Discarded(CloseMode::Close))
     }
 
+    /// Writes a call to the broker, and records the changes to queues that need no reply. The call
+    /// then waits for the broker's reply. It fails at once if its channel is closed.
     pub(super) async fn send(&mut self, mut current: Box<CurrentCall>) -> Result<(), CloseReason> {
         let CurrentCall { call, command, .. } = &*current;
         let view = Arc::clone(&self.view);
@@ -760,6 +778,8 @@ impl AmqpConnection {
         }
     }
 
+    /// Holds the reply to the current call for the `Interceptor`'s decision. `reply_frame` is empty
+    /// if the client expects no frame, or if the broker sent none.
     fn complete_call(&mut self, reply: Reply, reply_frame: Bytes) {
         let mut current = self
             .current
@@ -812,6 +832,7 @@ impl AmqpConnection {
             _ => {}
         }
         reply.empty = current.returned || reply_frame.id == id::GET_EMPTY;
+        // The reply is final. Confirm or withdraw the changes to queues that depended on it.
         let forwarded = current.awaited.take().unwrap_or_default();
         let updates_state = !matches!(sent.method, Method::Publish { .. } | Method::Settle { .. });
         let sent = updates_state.then(|| (Arc::clone(&current.call), sent.clone()));
@@ -880,6 +901,8 @@ impl AmqpConnection {
         }
     }
 
+    /// Handles the buffered commands from the broker. If the broker has disconnected, also releases
+    /// all deliveries and fails the call that awaits a reply.
     async fn read_broker(&mut self) -> Result<(), CloseReason> {
         if self.broker.socket.buffer.is_empty() && self.broker.is_connected() {
             return Ok(());
@@ -1057,6 +1080,8 @@ impl AmqpConnection {
         })
     }
 
+    /// Applies the `Interceptor`'s decision to the held delivery. Like any call, a delivery gets
+    /// two decisions. It is recorded after the first, and written to the client after the second.
     async fn resume_delivery(
         &mut self,
         call: &Arc<Call>,
@@ -1112,6 +1137,7 @@ impl AmqpConnection {
         Ok(())
     }
 
+    /// Ends the held calls, and closes the connection to the broker and then the one to the client.
     async fn close(&mut self, cause: &CloseReason) {
         let _closed_guard = self.disconnector.closed.clone().drop_guard();
         if let CloseReason::Revoked = cause {
@@ -1165,6 +1191,7 @@ impl AmqpConnection {
         }
     }
 
+    /// Drops the held calls, and reports those that are still undecided as abandoned.
     fn abandon(&mut self) {
         for held in [self.held_call.take(), self.held_delivery.take()]
             .into_iter()
@@ -1179,6 +1206,8 @@ impl AmqpConnection {
         }
     }
 
+    /// Closes the connection to the broker, which then requeues the unacknowledged deliveries.
+    /// `may_be_dead` says whether the client's process may have exited.
     async fn close_broker(&mut self, may_be_dead: bool) {
         self.client.socket.close_reason.get_or_insert_default();
         self.record_last_reply().await;

@@ -147,6 +147,8 @@ impl Topology {
         get(&self.queues.get(queue)?.arguments, name)
     }
 
+    /// Returns the queues that a message reaches if it is published to `exchange` with the routing
+    /// key `key`. Follows bindings to other exchanges, and alternate exchanges.
     pub(super) fn route(&self, exchange: &str, key: &str, headers: &Table) -> Route {
         // RabbitMQ routes by the `CC` and `BCC` headers as well as by the routing key.
         let cc_keys = headers
@@ -242,6 +244,11 @@ fn topic_matches(pattern: &str, key: &str) -> bool {
     matched.contains(&key.len())
 }
 
+/// Returns whether `headers` satisfy the `arguments` of a binding to a headers exchange.
+///
+/// All arguments must match, unless `x-match` starts with `any`. Arguments that start with `x-`
+/// count only if `x-match` ends with `-with-x`. An argument with an empty value requires only that
+/// the header exists.
 fn headers_match(arguments: &Table, headers: &Table) -> bool {
     let mode = get(arguments, "x-match").unwrap_or_default();
     let mut found = arguments

@@ -221,6 +221,9 @@ impl Broker {
     }
 
     /// Returns the numbers of ready and unacknowledged messages in a queue.
+    ///
+    /// The broker does not count messages in transit. This method therefore counts again until the
+    /// numbers agree with the view, which is what the proxy has seen, or until `TRANSIT_TIMEOUT`.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(usize, usize), BrokerError> {
         let mut client = self.client().await?;
         let started = Instant::now();
@@ -236,12 +239,16 @@ impl Broker {
                 let tracked = self.view.queues();
                 let mut state = self.state();
                 let missing = tracked.ready().saturating_sub(ready.values().sum());
+                // The counts are exact in two cases. Either the view did not change during this
+                // count, and no more messages are missing than had already vanished. Or the view
+                // did not change for the whole timeout, so the missing messages are gone.
                 let is_exact = (tracked.version == version && missing <= state.vanished)
                     || (tracked.version == initial_version && timed_out);
                 if is_exact {
                     state.vanished = missing;
                 }
                 if is_exact || timed_out {
+                    // An inexact count adds one, so that `in_transit` is not zero.
                     let delayed = ready.iter().filter(|(name, _)| {
                         self.is_regular_queue(name) && tracked.is_delay_queue(name)
                     });
@@ -292,6 +299,7 @@ impl Broker {
     /// Returns the number of messages in transit. This includes those that the broker will move by
     /// itself, for example out of a delay queue. Call [`Self::counts`] first to update this number.
     pub(crate) fn in_transit(&self) -> usize {
+        // Each clone of `view.in_transit` counts as one. The `- 1` leaves out the original.
         self.state().in_transit + Arc::strong_count(&self.view.in_transit) - 1
     }
 }

@@ -300,7 +300,7 @@ impl QueueTracker {
     }
 
     /// Records a delivery from `queue`, which is the queue's name on the broker. Returns the
-    /// delivery's receipt if the queue is in the manifest.
+    /// delivery's receipt if the queue is in the manifest. `key` is the routing key.
     pub(super) fn deliver(
         &mut self,
         (queue, key): (&str, &str),
@@ -316,6 +316,8 @@ impl QueueTracker {
         };
         let matched = self.best_match(&queue, message, redelivered);
         let index = matched.unwrap_or_else(|| self.add(queue.clone(), message));
+        // If the message still counts as in flight, this delivery ends the previous one. That
+        // release needs to be reported only if the previous delivery was recorded with a call.
         let displaced = match &self.messages[index].state {
             MessageState::InFlight(receipt) => self.deliveries.remove_entry(receipt),
             _ => None,
@@ -339,6 +341,11 @@ impl QueueTracker {
         Some(receipt)
     }
 
+    /// Returns the index of the tracked message that a delivery from `queue` most likely carries.
+    ///
+    /// Only messages with the same content are candidates. The lowest rank wins, and then the
+    /// lowest index. Rank 0 is a message that waits in `queue` and agrees with the broker's
+    /// `redelivered` flag. Rank 1 is one that waits there but disagrees with the flag.
     fn best_match(&self, queue: &str, message: &AmqpMessage, redelivered: bool) -> Option<usize> {
         let is_dead_lettered = get(&message.fields, "x-death").is_some();
         let rank = |index: &QueuedMessage| match (&index.state, index.queue == queue) {
@@ -420,6 +427,8 @@ impl QueueTracker {
             self.set_state(index, MessageState::Fresh);
             return vec![released, ambiguous_effect];
         }
+        // The message moves to the first dead-letter queue that is in the manifest, and each
+        // further one gets a copy. If there is no such queue, the message counts as deleted.
         let mut queues = self.manifest_queues_on(&route).into_iter();
         let Some(first) = queues.next() else {
             let item = self.item(index);
@@ -511,6 +520,8 @@ impl QueueTracker {
                 }
             }
         }
+        // List the messages in flight, and then exactly as many waiting ones as the broker counts.
+        // `None` stands for a waiting message whose body the proxies have not seen.
         let store = |(queue, count): (&String, &usize)| {
             let body = |message: &&AmqpMessage| Some(text(&message.body));
             let known = waiting.get(queue.as_str()).into_iter();

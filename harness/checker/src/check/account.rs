@@ -128,6 +128,7 @@ impl Account {
             }
             QueueEvent::Delivered(seq) => {
                 self.record_sent(message_id, seq);
+                // A delivery after a deletion shows that the queue still has the message.
                 if let Some(message_id) = message_id
                     && self.deleted.get(message_id).is_some_and(|at| *at < seq)
                 {
@@ -157,6 +158,8 @@ impl Account {
         }
     }
 
+    /// Records that a call reached a terminal state. `repeats` means that the call only repeated an
+    /// idempotent write that had already finished the job, so the job does not finish again.
     pub(super) fn record_terminal(
         &mut self,
         (seq, call): (u64, CallId),

@@ -115,6 +115,7 @@ impl<'m> Attempts<'m> {
                 self.open.insert(*call, seq);
                 self.open_at.push(seq);
             }
+            // The call got a reply or never reached the dependency, so it is no longer uncertain.
             Event::Replied { call, .. }
             | Event::NotForwarded {
                 call,
@@ -188,7 +189,8 @@ impl<'m> Attempts<'m> {
     }
 
     /// Returns the numbers of certain and uncertain attempts for `message`. An attempt is uncertain
-    /// if its starting call got no reply or its message is unknown.
+    /// if its starting call got no reply or its message is unknown. Every uncertain attempt since
+    /// the start of the generation counts, because it could belong to any message.
     pub(super) fn started(&self, message: &MessageName) -> Option<(i64, i64)> {
         self.counter?;
         let generation = self.by_message.get(message)?;

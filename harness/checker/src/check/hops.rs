@@ -121,6 +121,8 @@ impl<'e> Hops<'e> {
         let (Some(first), Some(deleter)) = (first, &deletion.deleter) else {
             return false;
         };
+        // Another copy is held if the deleter's role received it before the first send to the
+        // subscriber, and it was not yet deleted when `deletion` started.
         let is_held = |id: &Text| {
             let mut receives = self.receives(id);
             Some(id) != deletion.message_id.as_ref()
@@ -141,7 +143,8 @@ impl<'e> Hops<'e> {
     /// Returns the sends that forward the job after the deleted queue message was first delivered.
     ///
     /// A send to the same queue counts only if the sender's role had received the deleted message.
-    /// Otherwise the original publisher has just sent the job twice.
+    /// Otherwise the original publisher has just sent the job twice. A send also counts if no
+    /// process is known to have made it.
     fn forwards(
         &self,
         message: &MessageName,

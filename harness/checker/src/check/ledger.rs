@@ -2,6 +2,9 @@
 //! *account*. A *generation* is one run of a message's job: the submission starts the first, and
 //! each replay starts another.
 //!
+//! A send or an external write can occur before the client has received the job's ID. Such events
+//! wait in the `pending_*` fields, and move to the account once the ID is known.
+//!
 //! The ledger is updated incrementally, so a growing history does not have to be read again from
 //! the start.
 
@@ -85,6 +88,7 @@ impl Ledger {
         {
             *self = Self::default();
         }
+        // A *final* `IdMap` was built from the whole history, and is not updated incrementally.
         if !self.id_map.is_final() {
             self.apply_new(evidence);
         }
@@ -231,6 +235,8 @@ impl Ledger {
                     message_id: message_id.clone(),
                     deleter: caller.incarnation().cloned(),
                 };
+                // `kept` says whether the queue kept the message despite the delete. If that is
+                // unknown, assume that the delete worked unless its receipt was out of date.
                 if *kept == Some(false) || !self.record_if_stale(&deletion, receipt) {
                     self.on_deleted(message.as_ref(), deletion);
                 }
@@ -335,6 +341,7 @@ impl Ledger {
         if let Some(queued) = &deletion.message_id {
             let queued = self.queue_messages.entry(queued.clone()).or_default();
             queued.deleted = true;
+            // A queue message with several jobs is deleted for all of them, not only for `message`.
             message = message.filter(|_| queued.jobs.is_none());
         }
         match (message, deletion.message_id.clone()) {
@@ -380,6 +387,8 @@ impl Ledger {
         }
     }
 
+    /// Assigns the queue message `id` to `message`, and adds its pending events to that account. If
+    /// the queue message has several jobs, each job gets one copy of the events.
     fn attribute(&mut self, id: &Text, message: &MessageName) {
         let events = match self.queue_messages.get_mut(id) {
             Some(QueueMessage {
@@ -406,6 +415,8 @@ impl Ledger {
         }
     }
 
+    /// Adds an event of the queue message `id` to the account of each of its known jobs. Keeps the
+    /// event as pending if the job is unknown, or if more jobs may be identified later.
     fn record(&mut self, id: &Text, event: QueueEvent) {
         let queued = self.queue_messages.entry(id.clone()).or_default();
         if let Some(known_jobs) = &queued.jobs {

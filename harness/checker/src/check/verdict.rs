@@ -126,8 +126,9 @@ impl CheckResult {
         errors.find(|error| error.kind == FindingKind::UnmatchedRequest)
     }
 
-    /// Returns whether a violation makes the verdict `Failed`. After a reply that the real service
-    /// would not have sent, nothing that the system does is held against it.
+    /// Returns whether a violation makes the verdict `Failed`. No violation does if a stub lacked a
+    /// route or the harness refused something, because the real service might have replied
+    /// differently.
     pub fn blames_system(&self, violation: &Violation) -> bool {
         !self.is_ambiguous(violation) && self.unmatched_request().is_none() && !self.has_refusal()
     }
@@ -142,8 +143,10 @@ impl CheckResult {
 /// Checks a complete history.
 ///
 /// The verdict is `Failed` if there is a violation. Otherwise, `Error` takes precedence over
-/// `Inconclusive`. There is one exception: in an ambiguous history, a missing event leads to
-/// `Error` instead of `Failed`.
+/// `Inconclusive`. There are two exceptions, which lead to `Error` instead of `Failed`:
+///
+/// - The history is ambiguous, and every violation reports a missing event.
+/// - A stub had no route for a request, or the harness refused a connection or a request.
 pub fn check_history(evidence: Evidence<'_>) -> CheckResult {
     check_with_ledger(evidence, &Ledger::new(evidence))
 }

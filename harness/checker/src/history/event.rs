@@ -423,7 +423,7 @@ pub enum Event {
         mode: String,
         /// The number of messages that a consumer should have in flight in normal mode.
         configured: Option<u32>,
-        /// The instances for which the scenario changed that number, each with its own.
+        /// The instances for which the scenario changed `configured`, each with its new value.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         overridden: Vec<(u32, u32)>,
     },

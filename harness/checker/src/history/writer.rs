@@ -191,22 +191,25 @@ impl History {
     }
 
     /// Appends a call with its payload and returns its sequence number.
+    ///
+    /// To save space, the fields that repeated calls share are written once, in an `Event::Kind`
+    /// entry. The line of the call omits the fields that its kind already has.
     pub fn append_call(&self, mut call: Event, payload: Payload) -> u64 {
         let mut inner = self.inner();
         let kind_match = inner.kinds.intern(&mut call, payload.statements.as_deref());
         let mut omitted = OmittedFields::default();
-        let mut statements = false;
+        let mut kind_has_statements = false;
         if let Some(kind_match) = kind_match {
             if let Some(kind) = kind_match.definition {
                 self.write(&mut inner, kind, OmittedFields::default());
             }
-            statements = kind_match.same_statements;
+            kind_has_statements = kind_match.same_statements;
             omitted = OmittedFields {
                 kind: true,
                 summary: kind_match.same_summary,
             };
         }
-        let content = if statements {
+        let content = if kind_has_statements {
             payload.content
         } else {
             payload.into_bytes()
@@ -221,7 +224,8 @@ impl History {
         seq
     }
 
-    /// Adds the time that `skipped` returns to that of each later entry. Only the first call counts.
+    /// Makes the timestamps of later entries include the skipped time, which `skipped` returns.
+    /// Calling this method again has no effect.
     pub fn follow_clock(&self, skipped: impl Fn() -> Duration + Send + Sync + 'static) {
         self.skipped.get_or_init(|| Box::new(skipped));
     }
@@ -240,6 +244,7 @@ impl History {
             at_us,
             event,
         };
+        // Write the line, without the omitted fields and with secrets masked.
         let taken = omitted.take(&mut entry.event);
         let mut line = Vec::with_capacity(LINE_CAPACITY);
         serde_json::to_writer(&mut line, &entry).expect("an event can always be serialized");
@@ -253,12 +258,14 @@ impl History {
         if let Err(error) = inner.file.write_all(line.as_bytes()) {
             inner.write_error.get_or_insert(error);
         }
+        // The entry in memory has the omitted fields, but not the payload.
         taken.restore(&mut entry.event);
         entry.event.drop_content();
         entry.event.intern_strings(&mut inner.texts);
         for observer in &inner.observers {
             observer(&entry);
         }
+        // This entry may name the message of an earlier entry. Update that entry and the counts.
         let Inner { tally, entries, .. } = inner;
         match late_attribution::apply(entries, &entry, &mut tally.crashed_roles) {
             late_attribution::Change::Nothing => {}

@@ -28,6 +28,8 @@ pub fn failure_excerpt(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let cited: BTreeSet<u64> = shown.iter().map(|line| line.seq).collect();
     let messages: BTreeSet<&MessageName> = shown.iter().flat_map(|line| &line.messages).collect();
     let until = cited.last().copied().unwrap_or(u64::MAX);
+    // An earlier line is added if it is about a cited message, or if no message is cited. A
+    // critical line is also added if it is about no message at all.
     let is_relevant = |line: &Line| {
         // Skip process output, because the violation's description already shows it.
         line.kind != LineKind::OutputTail

@@ -94,6 +94,10 @@ pub(super) fn final_locations(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Me
         .collect()
 }
 
+/// Returns every place where a message is: its terminal states or `Parked`, and the place of each
+/// undeleted queue message. A message in none of them is with the client, lost or unsent. A job
+/// that was fanned out is never parked, lost or unsent itself, because the accounts of its
+/// subscribers are located separately.
 fn locate(
     manifest: &Manifest,
     view: SubscriberAccount<'_>,

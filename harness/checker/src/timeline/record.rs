@@ -196,6 +196,7 @@ impl Record {
                 });
             }
         };
+        // Only the first messages to be registered are drawn, so register the cited ones first.
         if ledger.accounts.len() > MAX_DRAWN_MESSAGES {
             for seq in cited {
                 if let Ok(at) = evidence

@@ -143,6 +143,7 @@ pub(super) fn check_queries(suite: &Suite, interrupt: &Interrupt) -> Result<Quer
     if queries.is_empty() {
         return Ok(QueryCheck::NoQueries);
     }
+    // Skip the check if a database is not embedded, or if any dependency needs a container.
     let not_embedded = manifest.dependencies.iter().find(|(_, dependency)| {
         dependency.protocol.is_database() && !matches!(dependency.provide, Provide::Embedded)
             || matches!(dependency.provide, Provide::Container { .. })

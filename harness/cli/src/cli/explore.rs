@@ -86,6 +86,7 @@ pub(super) fn explore(
     let system = &arguments.system;
     let requests = arguments.report.requests(&system.reports())?;
     check_for_exploration(&requests)?;
+    // The *gate* compares the findings with the accepted ones (`--check` and `--accept`).
     let gate = arguments.gate.open(&system.manifest)?;
     let earlier = arguments
         .resume
@@ -98,8 +99,10 @@ pub(super) fn explore(
     scope.check_gate(&arguments.gate)?;
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
+    // `done` has the results of the run that `--resume` continues, if any.
     let done = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
-    // A live line would be mixed into a report that goes to the same terminal.
+    // The *live line* is the status bar. A report without a path goes to the terminal, and the bar
+    // would be mixed into it.
     let is_live = console.live && requests.iter().all(|report| report.path.is_some());
     let (mut options, stream) = route(requests, system, console);
     options.keep = request.keep;
@@ -117,6 +120,7 @@ pub(super) fn explore(
     let is_gated = gate.accepted.is_some();
     let exploration = match run_tests(&suite, &info, &request, &done, is_gated, output, console) {
         Ok(exploration) => exploration,
+        // The exploration ended without results. Still write the reports, with the error in them.
         Err(error) => {
             let results = to_results(
                 &info,
@@ -129,6 +133,7 @@ pub(super) fn explore(
             return Err(error);
         }
     };
+    // Compare with the accepted findings, print the results, and write the reports.
     let run = GatedRun {
         plan: &exploration.plan,
         outcomes: &exploration.outcomes,

@@ -24,8 +24,8 @@ use super::explore::to_command_error;
 use super::options::SystemArguments;
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
 
-/// A job stops at its first unknown address or route, so each takes a round. The limit ends a job that
-/// makes up a new one every time.
+/// A job stops at its first unknown address or route, so each missing stub takes one round of
+/// replays. The limit stops a job that calls a new address or route every time.
 const MAX_ROUNDS: u32 = 8;
 
 #[derive(Clone, Debug, Args)]
@@ -190,6 +190,7 @@ fn replay_all(
     run: &RunInfo,
     console: &mut Console,
 ) -> Result<Vec<Candidate>, CommandError> {
+    // The latest replay of each sample, and whether the sample is a request rather than a message.
     let mut replays: BTreeMap<String, (Replay, bool)> = BTreeMap::new();
     let path = &manifest.path;
     for round in 1..=MAX_ROUNDS {
@@ -198,6 +199,7 @@ fn replay_all(
         let mut manifest = manifest.with_samples().map_err(CommandError::invalid)?;
         manifest.network.is_observing = true;
         let mut names: Vec<String> = manifest.messages.kinds.keys().cloned().collect();
+        // Replay the samples that have not run yet, and those that may have lacked a stub.
         names.retain(|name| {
             is_sample(name)
                 && replays

@@ -309,6 +309,8 @@ fn with_environment<T>(
         with_shared(suite, run, interrupt, &mut print_progress, |environment| {
             work(environment, &mut console.borrow_mut())
         });
+    // `result` is `None` if `work` never ran. An error from `work` comes first, then an interrupt
+    // before `work`, then a failure of the environment itself.
     match (result.transpose()?, failure) {
         (None, _) if interrupt.is_raised() => Ok(None),
         (_, Some(failure)) => Err(CommandError::from_evidence(failure)),

@@ -35,6 +35,8 @@ pub(super) struct Datagrams {
     diversions: HashMap<u16, Diversion>,
 }
 
+/// Records that a socket was pointed at a redirect target or the sink, instead of the address that
+/// the process `intended`.
 struct Diversion {
     /// Identifies the socket, because another one may get its port later.
     inode: u64,

@@ -151,6 +151,8 @@ pub(super) fn bytes_written(socket: &Socket) -> Option<u64> {
             &raw mut size,
         )
     };
+    // The low half of word 18 is `tcpi_notsent_bytes`. The last two words are `tcpi_bytes_sent`,
+    // which includes retransmissions, and `tcpi_bytes_retrans`.
     let unsent = info[18] & u64::from(u32::MAX);
     let [.., sent, resent] = info;
     (result == 0).then(|| sent - resent + unsent)

@@ -121,6 +121,8 @@ impl Supervisor {
         files[0].revents().unwrap_or(PollFlags::empty())
     }
 
+    /// Handles one system call. File calls and the calls for Go hooks are only observed. A socket
+    /// call that the supervisor cannot inspect fails, so that it cannot bypass the routes.
     fn answer(&mut self, request: &Request) {
         if let Some(call) = FileCall::of(request) {
             return self.note_file(call, request);
@@ -149,6 +151,8 @@ impl Supervisor {
         self.shared.listener.reply(request, reply);
     }
 
+    /// Calls `on_start` for an `rt_sigaction`, or `on_write` for a `write` to a TCP socket. The
+    /// result has no meaning, and only allows `?` to skip the hook.
     fn run_go_hook(&self, request: &Request) -> Option<()> {
         let hooks = &self.shared.routes.table().go_hooks;
         if request.call == libc::SYS_rt_sigaction {
@@ -197,7 +201,8 @@ impl Supervisor {
         let Shared {
             listener, sockets, ..
         } = &*self.shared;
-        // Otherwise the memory that was just opened could be that of another process.
+        // If the request is no longer pending, the thread may have died and its ID may have been
+        // reused. The memory that was just opened could then be that of another process.
         if !listener.is_pending(request) {
             return Ok(None);
         }
@@ -215,6 +220,8 @@ impl Supervisor {
         Ok(Some(reply))
     }
 
+    /// Handles `connect`. Returns `None` if a blocking socket is redirected, because a new thread
+    /// then makes the connection and sends the reply.
     fn connect(&mut self, request: &Request, caller: &Caller) -> io::Result<Option<Reply>> {
         // The arguments are those of `connect(descriptor, address, length)`.
         let to = match caller.read_address(Buffer::new(request.arguments[1], request.int(2)))? {
@@ -222,6 +229,8 @@ impl Supervisor {
             Address::Unix(name) => return self.connect_unix(request, caller, &name).map(Some),
             Address::Other => return Ok(Some(Reply::Continue)),
         };
+        // This is `None` if the supervisor has no copy of the socket, for example because it has
+        // released the copy once the socket was connected.
         let socket = self.shared.sockets.get(caller, request.descriptor())?;
         if let Some(socket) = &socket
             && sockets::transport(socket) == Transport::Datagram
@@ -269,7 +278,7 @@ impl Supervisor {
             Ok(redirection) => redirection,
             Err(reply) => return Ok(reply),
         };
-        // The proxies listen on TCP, so such a socket has to take the place of the program's.
+        // The proxies listen on TCP, so a TCP socket has to replace the program's Unix socket.
         let flags = caller.flags(request.descriptor())?;
         let socket = caller.new_socket(self.shared.routes.table().is_isolated)?;
         if socket.connect(&redirection.target.into()).is_err() {
@@ -384,7 +393,8 @@ impl Supervisor {
                     _ => return Ok(Reply::Fail(Errno::ENOENT)),
                 },
                 Address::Ip(to) if index == 0 => return self.send_to(request, caller, message, to),
-                // Only the first message of a call can be diverted, and that one has no address.
+                // Only the first message of a call can be diverted. Here a later one has an IP
+                // address although the first has none, so the call fails.
                 Address::Ip(_) => return Ok(Reply::Fail(Errno::EISCONN)),
             }
         }

@@ -76,6 +76,9 @@ pub(crate) fn names(commands: &[String]) -> Vec<String> {
 }
 
 /// Returns whether every command in `expected` matches a command in `actual`.
+///
+/// The names must be equal, and the expected keys must match the first keys of the actual command
+/// in order. For one of `MULTI_KEY_POPS`, they may match any of its keys.
 pub fn contains_all(expected: &[String], actual: &[String]) -> bool {
     expected.iter().all(|expected| {
         actual.iter().any(|actual| {

@@ -72,6 +72,8 @@ pub(crate) fn canonical(mut tokens: Vec<String>) -> Vec<String> {
 /// drivers often generate these names.
 fn mask_generated_names(tokens: &mut [String]) {
     let words: Vec<&str> = tokens.iter().map(String::as_str).collect();
+    // `name` is the index of the token to replace. The first arm has the statements without a
+    // generated name, such as `close all`.
     let name = match words.as_slice() {
         [.., "all" | "savepoint" | "to" | "from" | "in"] | ["prepare", "transaction", ..] => return,
         ["declare" | "prepare" | "execute", _, ..] => 1,
@@ -117,6 +119,7 @@ fn collapse_lists(tokens: &[String]) -> Vec<String> {
         collapsed.extend(inner);
         collapsed.push(tokens[end].clone());
         at = end + 1;
+        // Skip the remaining rows.
         while word == "values"
             && tokens.get(at).is_some_and(|token| token == ",")
             && let Some(end) = group_end(tokens, at + 1)
@@ -196,6 +199,7 @@ fn sort_insert(tokens: Vec<String>) -> Vec<String> {
     else {
         return tokens;
     };
+    // Find the parentheses around the columns. If a keyword comes first, there is no such list.
     let open = tokens
         .iter()
         .skip(into)
@@ -211,6 +215,7 @@ fn sort_insert(tokens: Vec<String>) -> Vec<String> {
     let mut result = tokens[..=open].to_vec();
     result.extend(join_list(&sorted));
     result.push(")".to_owned());
+    // Put the row after `values` in the same order. An `insert … select` has no such row.
     let values = (tokens.get(close + 1).is_some_and(|token| token == "values"))
         .then(|| group_end(&tokens, close + 2))
         .flatten();

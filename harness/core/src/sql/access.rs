@@ -45,6 +45,8 @@ impl Access {
         }
     }
 
+    /// Classifies a query by the tokens after its first word. `UPDATE` is a lock in `FOR UPDATE`
+    /// and `FOR NO KEY UPDATE`. Anywhere else it is a write, as in `WITH a AS (UPDATE ...)`.
     fn of_query(tokens: &[Token<'_>]) -> Self {
         let mut access = Self::Read;
         let mut is_lock_clause = false;

@@ -169,7 +169,8 @@ fn names(tokens: &mut AssignedTokens<'_>) -> Option<Vec<String>> {
     }
 }
 
-/// Parses the assignments after `set`.
+/// Parses the assignments after `set`. `excluded` is the row that an upsert tries to insert, as
+/// pairs of column and value. It is empty for an `update`.
 fn assignments(
     tokens: &mut AssignedTokens<'_>,
     excluded: &[(String, Vec<ValuePart>)],

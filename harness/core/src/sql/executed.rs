@@ -7,6 +7,7 @@ use super::lexer::Token;
 /// Detects the start of SQL that is not executed, such as a function body.
 #[derive(Default)]
 pub(super) struct DefinitionScanner {
+    /// The number of tokens so far, including the current one.
     words: usize,
     kind: DefinitionKind,
     depth: usize,
@@ -74,6 +75,7 @@ impl DefinitionScanner {
                 self.kind = DefinitionKind::Nothing;
                 false
             }
+            // The remaining arms look for the keyword that starts the stored body.
             DefinitionKind::Routine => self.depth == 0 && (token.is("begin") || token.is("return")),
             DefinitionKind::View | DefinitionKind::Prepared => self.depth == 0 && token.is("as"),
             DefinitionKind::Rule => token.is("do"),
@@ -125,6 +127,8 @@ enum Position {
 }
 
 impl MainScanner {
+    /// Consumes `token` and returns whether it is the verb that ends a `WITH` list. It never
+    /// returns `true` for a statement without such a list.
     pub(super) fn starts_at(&mut self, token: Token<'_>) -> bool {
         match token {
             Token::Symbol("(") => self.depth += 1,

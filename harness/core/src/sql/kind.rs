@@ -6,6 +6,9 @@ use super::lexer::{Lexer, Token};
 use super::rows::{Cell, cells};
 
 /// The effect of a statement on its session, or on the tables that it modifies.
+///
+/// `chain` means `AND CHAIN`, which starts a new transaction at once. `until_commit` means that the
+/// effect ends with the transaction, as with `SET LOCAL` and `ON COMMIT DROP`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatementKind {
     Plain,

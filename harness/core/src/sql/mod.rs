@@ -93,6 +93,8 @@ impl Sql {
         let Some(qualified) = &self.0.qualified else {
             return self.0.canonical.find(canonical_pattern);
         };
+        // Try the names with the session's schema first. If only the names as written match, a
+        // table in the pattern that has no schema may be another table with the same name.
         qualified.find(canonical_pattern).or_else(|| {
             let found = self.0.canonical.find(canonical_pattern)?;
             Some(match found {

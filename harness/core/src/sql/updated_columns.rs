@@ -19,6 +19,8 @@ fn set_list<'t, 'a>(tokens: &'t [Token<'a>], table: &str) -> Option<&'t [Token<'
     (tokens[0].name()? == table).then(|| &tokens[set + 1..])
 }
 
+/// Returns the first name of each assignment, such as `a` and `b` for `a = f(x, y), b = 2`. The
+/// list ends at the next clause, or at the end of the statement.
 fn columns(set_list: &[Token<'_>]) -> Vec<String> {
     let mut columns = Vec::new();
     let mut depth = 0_usize;

@@ -136,7 +136,9 @@ impl Faults {
             .filter_map(|armed| Some((armed, armed.fault.outage()?)))
     }
 
-    /// Returns the first active outage that matches a call.
+    /// Returns the first active outage that matches a call. `messages` are those that the call
+    /// belongs to. `declared` has all messages of the scenario in order, so that an outage can
+    /// select every Nth one.
     pub(crate) fn matching_outage(
         &self,
         call: &Call,
@@ -327,6 +329,8 @@ impl ArmedFault {
             && self.fault.scope.is_whole_dependency()
     }
 
+    /// Restricts a waiting outage to the instance that has triggered it, if the outage asks for
+    /// that.
     fn narrow_to(&mut self, process: &Incarnation) {
         if let (Phase::Waiting, Point::Dependency(calls)) =
             (self.phase, &mut self.fault.scope.point)

@@ -1,5 +1,9 @@
 //! The client that submits messages to the system. Like the system's own calls, the client's
 //! requests go through a proxy.
+//!
+//! The manifest chooses how a message is submitted: as an HTTP request, straight to a queue, with a
+//! command, or from a saved sample. The client also runs `messages.setup`, lists the job types, and
+//! reads values from a process over HTTP.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -265,6 +269,8 @@ impl Client {
         self.send(submission).await
     }
 
+    /// Submits once, in the way that the manifest chooses for this message. A rejection or a
+    /// missing reply is not an error, but a response without a job ID.
     async fn send(&self, submission: &SubmissionRequest) -> Result<ClientResponse, RehearsalError> {
         self.set_up().await?;
         let submit = match self.observer.submit_of(&submission.content) {
@@ -297,6 +303,7 @@ impl Client {
         let mut request = http_client()
             .request(method, format!("http://{address}{path}"))
             .header("content-type", content_type);
+        // `default_job` searches this text to see whether the message's key or its UUID was sent.
         let mut sent_text = format!("{path} {body}");
         for (name, value) in &submit.headers {
             match value.render(&lookup) {
@@ -362,6 +369,8 @@ impl Client {
         )
     }
 
+    /// Stores the hashes that were saved with a sample's message, and then enqueues the message.
+    /// The sample's ID placeholder becomes the UUID of this submission.
     async fn enqueue_sample(
         &self,
         message: &sample::Message,
@@ -606,6 +615,8 @@ impl Client {
     }
 
     /// Sends a GET request to a process and returns one value from the JSON reply.
+    /// The outer error means that the process has no address. The inner one describes a failed
+    /// request or an unusable reply.
     pub(super) async fn get_json(
         &self,
         role: &RoleName,
@@ -708,6 +719,8 @@ pub(super) fn http_client() -> &'static reqwest::Client {
     &CLIENT
 }
 
+/// Reads the job ID from a successful reply with `selector`. Without a selector, a success or a
+/// redirect accepts the message under the ID `default_job`.
 async fn parse_response(
     selector: Option<&Selector>,
     default_job: String,

@@ -82,6 +82,7 @@ impl ConsumptionMode {
         Ok(consumption.paused_modes.contains(&mode) || waits_for_outage)
     }
 
+    /// Returns whether `pause_stage` was reached more recently than any of `resume_stages`.
     fn has_paused(&self, pause_stage: Option<&StageName>, resume_stages: &[StageName]) -> bool {
         let (paused_at, resumed_at) = self.coordinator.history().tally(|tally| {
             let last = |stage| tally.last_hit_by_any(stage);
@@ -93,7 +94,8 @@ impl ConsumptionMode {
         paused_at > resumed_at.unwrap_or_default()
     }
 
-    /// Returns the configured limit on in-flight messages, and each instance that has another limit.
+    /// Returns the configured limit on in-flight messages, and `(instance, limit)` for each running
+    /// instance that has another limit.
     pub(super) fn max_in_flight(&self) -> (Option<u32>, Vec<(u32, u32)>) {
         let Some(consumption) = &self.manifest.consumption else {
             return (None, Vec::new());

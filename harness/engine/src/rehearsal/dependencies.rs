@@ -208,7 +208,8 @@ impl Dependencies {
         answered.map_err(|_| format!("it did not answer within {ANSWER_TIMEOUT:?}: {reason}"))
     }
 
-    /// Makes a delivery visible immediately, as if its visibility timeout had expired.
+    /// Makes a delivery visible immediately, as if its visibility timeout had expired. `is_orphan`
+    /// is false if a consumer is still working on the message.
     pub(super) async fn expire(
         &self,
         dependency: &DependencyName,

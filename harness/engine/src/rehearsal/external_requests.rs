@@ -45,6 +45,8 @@ impl ExternalRequests {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Adds a request to the state of `service`, unless it had no effect. A request that got an
+    /// error status from the manifest is kept too, but only once.
     pub(super) fn record(&self, service: &DependencyName, handled: &HandledRequest) {
         let mut services = self.services();
         let Some(Service { requests, stored }) = services.get_mut(service) else {
@@ -52,7 +54,8 @@ impl ExternalRequests {
         };
         let request = &handled.request;
         let method = request.method.as_str();
-        // Without a matching route, only the method can tell whether a request writes.
+        // A request has an effect if it is a write, or if it changes the stub's store and is not a
+        // repetition. Without a matching route, only the method can tell whether a request writes.
         let may_have_effect = handled.is_write
             || handled.stored_key.is_some() && !handled.is_deduplicated
             || handled.is_unmatched() && !matches!(method, "GET" | "HEAD");
@@ -76,7 +79,8 @@ impl ExternalRequests {
         let query = request.query.as_deref().unwrap_or_default();
         let idempotent_url =
             matches!(method, "PUT" | "DELETE").then(|| format!("{}?{query}", request.path));
-        // A `POST` to a route with `write: true` counts even if a later one replaces its value.
+        // Find the resource, and drop the earlier request to it. A `POST` to a route with
+        // `write: true` gets no resource, so it counts even if a later one replaces its value.
         let stored_key = handled.stored_key.as_ref();
         let key = stored_key.filter(|_| idempotent_url.is_some() || !handled.is_write);
         let resource = key.cloned().or(idempotent_url);
@@ -99,8 +103,8 @@ impl ExternalRequests {
     }
 }
 
-/// Returns a body without its gzip or multipart framing. Both differ between equal requests, which
-/// would mask the digest of the whole body.
+/// Returns a body without its gzip or multipart framing. The framing can differ between equal
+/// requests, so a digest that included it could not be compared.
 fn decode_body(request: &HttpRequest) -> Value {
     if request.is_truncated {
         return digest(&request.body[..]).unwrap_or_default().into();

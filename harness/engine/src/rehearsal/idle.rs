@@ -98,6 +98,10 @@ impl IdleWaiter {
         })
     }
 
+    /// Checks the system repeatedly until it is idle or the deadline passes.
+    ///
+    /// The inner error means that the system did not become idle. The outer error means that the
+    /// harness could not check it, for example because a process could not be started.
     pub(super) async fn wait(&self) -> Result<Result<(), IdleError>, RehearsalError> {
         let timeout = self.manifest.limits.idle;
         let started = Instant::now();
@@ -115,8 +119,8 @@ impl IdleWaiter {
         let mut released = BTreeSet::new();
         let mut settling = SettleTimer::new(self.manifest.settle, effect, started);
         loop {
-            // This comes before the checks, so that an entry that arrives during them ends the next
-            // wait.
+            // Mark the history as seen before the checks. An entry that arrives during them then
+            // ends the wait at the bottom of the loop.
             watch.mark_unchanged();
             let latest_effect = last_effect();
             if latest_effect > effect {
@@ -146,6 +150,7 @@ impl IdleWaiter {
             if start.is_some() || self.coordinator.outages().is_restarting() {
                 deadline = deadline.max((Instant::now() + timeout).min(max_start_deadline));
             }
+            // If a queue table is ahead of the history, a commit is about to be recorded.
             let ahead = reasons.is_empty() && self.is_table_ahead_of_history().await;
             let timed_out = Instant::now() >= deadline;
             // The system counts as idle only if the history did not change during the check. A
@@ -229,6 +234,9 @@ impl IdleWaiter {
     }
 
     /// Returns the reasons why the system is not idle now.
+    ///
+    /// The list can be incomplete. Queues, stored jobs and backlogs are checked in that order, and
+    /// each only if no reason has been found before it.
     async fn reasons(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let starting = self.processes.starting();
         let mut reasons = self.coordinator.pending_work().reasons(&starting);
@@ -279,7 +287,7 @@ impl IdleWaiter {
             };
             pending.is_routine_for(&delivery.owner, quiet) && !pending.is_held(&delivery.owner.role)
         };
-        // One delivery is enough to tell that the system is still busy.
+        // `abandoned` is `None` if any delivery is still in use, because the system is then busy.
         let in_flight = reasons
             .iter()
             .filter(|reason| matches!(reason, Reason::InFlight { .. }));
@@ -287,6 +295,8 @@ impl IdleWaiter {
         let abandoned: Option<Vec<Delivery>> = deliveries
             .map(|delivery| is_abandoned(&delivery).then_some(delivery))
             .collect();
+        // Assume a move if every in-flight delivery is abandoned, the consumed queues are empty,
+        // and a dead-letter queue has messages. The second count is that of the dead letters.
         if let Some(abandoned) = abandoned.filter(|abandoned| !abandoned.is_empty())
             && self.unsettled_queues().await?.is_empty()
             && self.queues.count_messages().await?.1 > 0
@@ -451,6 +461,7 @@ impl IdleWaiter {
         Ok((idle, backlogs))
     }
 
+    /// Records in the history that the system is idle, and the consumption mode if there is one.
     pub(super) async fn record_idle(&self) -> Result<(), RehearsalError> {
         if let Some(mode) = self.consumption.mode().await? {
             self.record_orphaned_attempts(&mode).await?;
@@ -526,6 +537,8 @@ impl IdleWaiter {
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;
                 let waiting = self.dependencies.observed_waiting(name, queue);
+                // The server's counts can miss a message that is on its way to a consumer. The
+                // proxy still counts that message as waiting.
                 counts.visible = counts.visible.max(waiting - counts.delayed);
                 if counts.total() > 0 {
                     reasons.push(Reason::Queue {

@@ -202,6 +202,7 @@ impl Rehearsal {
         });
         let contents = Arc::new(Contents::default());
         let coordinator_slot = CoordinatorSlot::default();
+        // Bind the forwarders first, because their addresses are part of the settings.
         let forwarders = Forwarders::bind(&manifest, environment.driver().host_address()).await;
         let forwarders = forwarders.map_err(RehearsalError::Forwarder)?;
         let mut settings = plan.settings(&manifest);
@@ -332,6 +333,8 @@ impl Rehearsal {
         if let Some(sample) = plan.sample(&self.manifest) {
             self.dependencies.load(sample).await?;
         }
+        // Automatic correlation follows the keys that a database generates. Small keys could be
+        // mistaken for other numbers, so the sequences are advanced.
         let mut databases = self.manifest.dependencies.iter();
         let follows_keys = databases.any(|(name, dependency)| {
             dependency.protocol.is_database() && self.manifest.correlates_automatically(name)
@@ -407,8 +410,8 @@ impl Rehearsal {
         self.coordinator.faults().arm(fault)
     }
 
-    /// Makes each delivery to a consumer wait until this is called with `false`, but only for a
-    /// moment. A job then cannot overtake the request that has enqueued it.
+    /// With `true`, delays each delivery to a consumer until this method is called with `false`, or
+    /// until a short time limit. A job then cannot overtake the request that has enqueued it.
     pub fn withhold_deliveries(&self, withholds: bool) {
         self.coordinator.deliveries().withhold(withholds);
     }
@@ -591,6 +594,8 @@ impl Rehearsal {
         self.dependencies.redirects.warnings()
     }
 
+    /// Adds the likely cause to a startup error: the refused connections, or else a preset that
+    /// contradicts the calls.
     fn explain(&self, error: RehearsalError) -> RehearsalError {
         let refusals = self.refusals();
         if !refusals.is_empty() {
@@ -612,6 +617,8 @@ impl Rehearsal {
         let with_preset = dependencies.filter(|(_, dependency)| dependency.preset.is_some());
         let mismatch = |name: &DependencyName| {
             self.coordinator.history().read(|entries| {
+                // Collect the distinct calls to the dependency. The preset is judged only if a
+                // consumer made at least one of them.
                 let mut calls = IndexSet::new();
                 let mut has_consumer = false;
                 for entry in entries {

@@ -167,7 +167,8 @@ impl Observer {
             .submit_of(self.contents.kind(message).as_deref())
     }
 
-    /// Returns why the system gave no job ID when `message` was last submitted.
+    /// Returns why the system gave no job ID when `message` was last submitted. `status` is the
+    /// HTTP status of the reply, or `None` if there was none.
     pub fn rejection_cause(&self, message: &MessageName, status: Option<u16>) -> RejectionCause {
         let submit = self.submit_of(message);
         if submit.command().is_some() && status.is_none() {
@@ -475,6 +476,7 @@ fn since_submitted<'e>(entries: &'e [Entry], message: &MessageName) -> &'e [Entr
     &entries[start.unwrap_or(entries.len())..]
 }
 
+/// Returns whether `entry` shows that a fault has acted on the system.
 fn is_disturbance(entry: &Entry) -> bool {
     matches!(
         entry.event,

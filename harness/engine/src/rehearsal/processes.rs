@@ -180,7 +180,9 @@ impl Processes {
         }
     }
 
-    /// Ends a process with a signal and waits until its exit is in the history.
+    /// Ends a process with a signal and waits until its exit is in the history. Returns a
+    /// description of the exit. Fails if the signal cannot be sent, or if the process ended in
+    /// another way before a SIGKILL arrived.
     async fn terminate(
         &self,
         current: &ProcessHandle,
@@ -344,6 +346,7 @@ impl Processes {
             .collect()
     }
 
+    /// Saves the classes that each running JVM has loaded in the start cache, if there is one.
     pub(super) async fn save_classes(&self) {
         let Some(cache) = self.0.dependencies.redirects.start_cache() else {
             return;
@@ -543,6 +546,9 @@ impl Processes {
         &self.0.driver
     }
 
+    /// Runs the supervisor of one instance. Each pass of the loop is one incarnation: start it,
+    /// wait until it is ready, wait for its exit, clean up, and decide whether to restart it. The
+    /// task gives up if a start fails with an error, or after a crash loop.
     async fn supervise(self, slot: Arc<Slot>) {
         let process = self.process_config(&slot.role);
         let mut starts = 0;
@@ -652,6 +658,8 @@ impl Processes {
             }
             Err(error) if matches!(error.cause, Cause::Exited(_)) => {
                 let expected = self.0.coordinator.processes().is_exit_expected(incarnation);
+                // An early exit is an error only on the first start, and only if the harness has
+                // neither caused nor expected it. `supervise` handles the other exits.
                 if incarnation.start == 1 && locked(cause).is_none() && !expected {
                     return Err(error.into());
                 }
@@ -692,6 +700,8 @@ impl Processes {
 
     /// Lists the dependencies that a process was given but never connected to.
     fn unused_dependencies(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
+        // Maps the first part of each placeholder to the places that use it. For example, `DB_URL:
+        // ${database.url}` gives `database -> [DB_URL]`.
         let mut uses: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let words = process
             .command

@@ -1,4 +1,6 @@
 //! The `${scratch}` directory, in which the processes of one rehearsal keep files.
+//!
+//! The files are part of the state that is compared, so this module also reads them as records.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions, Permissions};
@@ -25,7 +27,8 @@ pub(super) struct Scratch {
     parent: PathBuf,
     /// Writable by every user, because a container can run as any user.
     path: PathBuf,
-    /// The directory's label, and the snapshots that get it back after the removal.
+    /// The label in the directory's name, and the snapshots to which `drop` returns that label. A
+    /// snapshot remembers the scratch path, so it serves only rehearsals with the same label.
     loan: Option<(String, Arc<Snapshots>)>,
     /// The records of the files that a sample has brought.
     initial: OnceLock<Vec<Record>>,
@@ -97,6 +100,8 @@ impl Scratch {
         Ok(files)
     }
 
+    /// Returns the records that were added or removed since `load`, or all records if no sample was
+    /// loaded.
     pub(super) async fn read(&self) -> io::Result<Store> {
         let initial = self.initial.get().cloned().unwrap_or_default();
         let path = self.path.clone();
@@ -142,7 +147,11 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Adds the records for `path`, whose relative path is `name`. Sockets and FIFOs have none.
+/// Adds the records for `path`, whose relative path is `name`. Sockets and FIFOs have no content.
+///
+/// Each record has a `path` and a `line`. A text file gives one record per line, and a binary or
+/// very long file gives one with its digest. Other facts are written as a line in parentheses, such
+/// as `(empty file)` or `(mode 600)`.
 fn read_entry(path: &Path, name: &str, records: &mut Vec<Record>) -> io::Result<()> {
     let record = |line: &str| Record::new([("path", name.into()), ("line", line.into())]);
     let metadata = fs::symlink_metadata(path)?;

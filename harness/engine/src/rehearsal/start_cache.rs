@@ -29,7 +29,10 @@ const CONFLICTS: [&str; 9] = [
 /// The archive of a large application takes about ten seconds.
 const MAX_DUMP_TIME: Duration = Duration::from_mins(1);
 
-/// The compiled code and the class archives of one run.
+/// The compiled code (Node) and the class archives (Java) of one run.
+///
+/// The first JVMs of a role record the classes that they load. `save` has one of them write those
+/// to an archive, and later JVMs of the role start from that archive.
 pub(super) struct StartCache {
     directory: PathBuf,
     archives: Mutex<BTreeMap<RoleName, Archive>>,

@@ -2,6 +2,9 @@
 //!
 //! The clock sees whether the processes sleep. This module adds what only the harness knows: whether
 //! it owes a process an answer, and which calls are new.
+//!
+//! A *step* moves the clock forward. `Timekeeper::pass` is a short wait that steps to every timer.
+//! A `LongWait` takes growing steps while the system makes only routine calls, such as polls.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
@@ -231,7 +234,10 @@ impl Timekeeper {
             .collect()
     }
 
-    /// See [`System::processes`].
+    /// Returns the IDs of the processes that follow the clock, for [`System::processes`].
+    ///
+    /// Returns `None` if time must not be skipped now. That is the case while the harness is
+    /// acting, shortly after a login, and while a call waits for a reply that takes real time.
     fn followers(&self) -> Option<Vec<i32>> {
         let coordinator = &self.coordinator;
         let survey = self.coordinator.call_survey();
@@ -368,7 +374,8 @@ impl LongWait<'_> {
         self.course.set_idle(is_idle);
     }
 
-    /// Spares a fast wait the short steps that it would take after the first few of each of these calls.
+    /// Sets the calls that are known to be housekeeping. A wait with the fast stride normally takes
+    /// short steps after the first few occurrences of a call, but not for these calls.
     pub fn set_housekeeping(&mut self, housekeeping: Arc<Housekeeping>) {
         self.housekeeping = housekeeping;
     }
@@ -516,6 +523,7 @@ impl System for LongWait<'_> {
         let mut state = self.keeper.state();
         let now = self.clock.now();
         let latest = state.pace.latest_new();
+        // Report new calls to the caller once they have been followed by `pause` of silence.
         if latest > self.reported
             && self
                 .options
@@ -545,9 +553,11 @@ impl System for LongWait<'_> {
     }
 }
 
-/// Returns whether a wait has stalled in a loop that retries without a pause. It has `skipped` this much,
-/// and the system has made `calls` since the last step. Any other stall can come from a busy machine, on
-/// which the many threads of a server such as MySQL are never all asleep.
+/// Returns whether a wait has stalled in a loop that retries without a pause. `skipped` is the time
+/// that the wait has skipped so far, and `calls` is the number of calls since its last step.
+///
+/// Any other stall can come from a busy machine, on which the many threads of a server such as
+/// MySQL are never all asleep.
 fn is_busy_loop(skipped: Duration, calls: usize) -> bool {
     skipped < SLEEP_PROOF && calls >= BUSY_LOOP_CALLS
 }

@@ -127,6 +127,8 @@ impl Difference {
 
     /// Describes the changed values of `item`.
     pub(super) fn changed(item: &Item, mut changes: Vec<Change>) -> Self {
+        // Only some changes can be bookkeeping. Missing work cannot, and neither can a value that
+        // other systems see.
         let suspects = changes.iter();
         let suspects = suspects
             .filter(|change| change.direction != Direction::TooLittle && !is_external(item));
@@ -150,8 +152,9 @@ impl Difference {
         }
     }
 
-    /// Suggests a wildcard if only some of `runs` have the store. Its name is then generated, so
-    /// the next run would not have it.
+    /// Suggests a wildcard for `explore.ignore` if only some of `runs` have the store. Its name is
+    /// then generated, so the next run would not have it. For example, `import_a81f` gives
+    /// `import_*`.
     pub(super) fn with_stable_ignore(mut self, runs: &[&State]) -> Self {
         let has_store = |run: &&State| run.stores.iter().any(|store| store.name == self.store);
         if !runs.iter().all(has_store)

@@ -46,6 +46,7 @@ pub(crate) struct Expected {
 struct Unordered(BTreeSet<(Arc<StoreId>, String)>);
 
 impl Unordered {
+    /// `runs` has the gained and the lost items of each run, as `Filter::changes` returns them.
     fn find(runs: &[[Vec<Item>; 2]]) -> Self {
         let mut unordered = BTreeSet::new();
         // For each array, the order that its elements have in each run.
@@ -189,8 +190,11 @@ impl Expected {
         unlink_shared_values(&mut self.templates, earlier, last);
     }
 
+    /// Compares the state of a test with the expected state. Only the changes from an idle system
+    /// are compared, and keys that expire are compared separately.
     pub(crate) fn compare(&self, actual: &State) -> Comparison {
         let period = &actual.period;
+        // Step 1: collect the items to compare.
         let [mut items, lost] = self.filter.changes(actual);
         self.unordered.sort(&mut items);
         let examples = |item: &Item| {
@@ -199,6 +203,7 @@ impl Expected {
             all.map(|template| &template.example)
                 .filter(move |example| example.store == store)
         };
+        // Drop a process's record of itself, unless the fault-free runs change that store too.
         items.retain(|record| {
             examples(record).next().is_some() || !self.filter.is_registration(record, actual)
         });
@@ -206,6 +211,8 @@ impl Expected {
         let unconsumed = subtract(&self.consumed, &lost);
         // These items should be gone. Add them to the comparison, although they have not changed.
         items.extend(unconsumed.iter().cloned());
+        // The test has also lost items that not every fault-free run loses. If those runs choose an
+        // item of the same store, such as a random seat, the loss counts as that choice.
         let (chosen, damaged): (Vec<Item>, Vec<Item>) = subtract(&lost, &self.consumed)
             .into_iter()
             .partition(|item| examples(item).any(Item::is_tombstone));
@@ -213,6 +220,7 @@ impl Expected {
         // The test has changed these items, although the fault-free runs leave them alone.
         let intact: Vec<Template> = damaged.iter().map(Template::exact).collect();
         let templates = self.templates.iter().chain(&intact).collect();
+        // Step 2: match the items with the templates, and then the keys that expire.
         let matching = Matching::solve(templates, &items, period);
         let (mut differences, extra) = self.differences(&matching, actual);
         let expiring = self.filter.apply(&actual.expiring, period);
@@ -223,6 +231,7 @@ impl Expected {
             }
             None => (Vec::new(), expiring.iter().collect()),
         };
+        // Step 3: find the leftovers, which are extra items that may be unfinished work.
         // Work that was done too often is not work that remains to be done.
         // The differences of the extra items come last, so pair the two lists from the end.
         let leftovers = extra.into_iter().rev().zip(differences.iter().rev());
@@ -271,6 +280,8 @@ impl Expected {
             // An item that fits a template which is already taken is a duplicate, and must not be
             // reported as a wrong version of another record.
             let is_copy = !missing.iter().any(fits) && matching.templates.iter().any(fits);
+            // Otherwise, the item is a changed version of the missing record that has the same key
+            // and the fewest mismatches, if there is one.
             let closest = missing.iter().enumerate().filter_map(|(index, template)| {
                 let paths = template.mismatches(item, period, &matching.bound);
                 (!is_copy && template.is_version(item, period)).then_some((index, paths))
@@ -305,6 +316,7 @@ impl Expected {
             && !actual.lifetimes.contains_key(&item.address())
     }
 
+    /// Describes how the leaf of `item` at `path` differs from `template`.
     fn change(&self, template: &Template, item: &Item, path: String, period: &Period) -> Change {
         let pattern = template.patterns.get(&path);
         let actual = item.leaves.get(&path);
@@ -634,7 +646,8 @@ impl<'t, 'i> Matching<'t, 'i> {
     }
 }
 
-/// Derives one template for each record of the first run.
+/// Derives one template for each record of the first run. Fails if a record has no counterpart in
+/// another run, or if an outcome such as a status differs between the runs.
 fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference>> {
     let first = &runs[0].0;
     let counterparts = runs.iter().map(|(items, _)| counterparts(first, items));
@@ -842,7 +855,9 @@ fn timer(item: &Item, period: &Period, templates: &[Template]) -> Option<String>
             return None;
         }
         let address = skeleton_address(&item.leaf_address(path), &item.store);
-        // A heartbeat is always a little ahead. A real timer would have fired in the skipped time.
+        // A heartbeat is always a little ahead, and a timer that short would have fired in the
+        // skipped time. A time therefore counts only if it is ahead by at least a twentieth of the
+        // skipped time, or by `MAX_HEARTBEAT` if that is less.
         ((period.skipped() / 20.0).min(MAX_HEARTBEAT)..MAX_TIMER)
             .contains(&remaining)
             .then(|| format!("{address} is {remaining:.0} s in the future"))

@@ -29,6 +29,7 @@ pub(crate) struct Filter {
 }
 
 #[derive(Clone, Debug)]
+/// Matches all records that differ from `example` only in generated values.
 struct Shape {
     example: Item,
     patterns: BTreeMap<String, Pattern>,
@@ -54,6 +55,7 @@ impl Filter {
         };
         let runs: Vec<Vec<Item>> = idle.iter().chain(restarted).map(all_items).collect();
         let worked_items: Vec<Item> = worked.iter().copied().flat_map(all_items).collect();
+        // For each record key, the items that have it in each run. The idle runs come first.
         let mut by_key: HashMap<Item, Vec<Vec<&Item>>> = HashMap::new();
         for (run, items) in runs.iter().enumerate() {
             for item in items {
@@ -67,6 +69,8 @@ impl Filter {
         };
         let mut transient = Vec::new();
         for (key, versions) in by_key {
+            // A record that has no key, or is not in every run exactly once, can only be transient
+            // as a whole. Any other record is kept, and its varying leaves are volatile.
             if key.leaves.is_empty() || versions.iter().any(|items| items.len() != 1) {
                 transient.extend(varying_items(&versions));
                 continue;
@@ -87,6 +91,7 @@ impl Filter {
             }
         }
         filter.transient = shapes(&transient, &first.period);
+        // `apply` reads `transient` and `volatile`, so they must be complete by now.
         filter.idle = filter.apply(&idle[0].items_with(&prepared), &first.period);
         filter.prepared = prepared;
         let count = |state: &State, store| {
@@ -96,6 +101,7 @@ impl Filter {
                 .filter(|record| record.store == store)
                 .count()
         };
+        // A store is a registry if a restart leaves more records in it than any idle run has.
         for store in first.stores.iter().filter(|store| !store.key.is_empty()) {
             let most = idle
                 .iter()
@@ -203,6 +209,8 @@ impl Filter {
             names.push(store.name.clone());
             names.extend(columns);
         }
+        // An entry is known if it covers a store or a column, or if it names something inside a
+        // column or inside a store without columns, such as a Redis key.
         let is_unknown = |entry: &&String| {
             let pattern = compile(entry);
             !names.iter().any(|name| pattern.is_match(name))

@@ -1,5 +1,7 @@
 //! Flattens the records of a deployment into *items*. An item maps the path of each scalar, such
 //! as `body.lines[0].price`, to its value. Such a scalar is called a *leaf*.
+//!
+//! A `State` holds all items of a deployment at one moment, and the `Period` in which it ran.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -255,7 +257,8 @@ impl Item {
         names.map(|name| self.leaves.get(name)).collect()
     }
 
-    /// Returns the name by which `explore.ignore` refers to the item.
+    /// Returns the name by which `explore.ignore` refers to the item. Examples are `orders` for a
+    /// row, `redis/user:1.name` for a field of a hash, and `payments/charges` for a request.
     pub(super) fn address(&self) -> String {
         let leaf = |name: &str| {
             self.leaves
@@ -351,6 +354,9 @@ fn seconds(time: SystemTime) -> f64 {
     elapsed.unwrap_or_default().as_secs_f64()
 }
 
+/// Adds the scalars in `value` to `leaves`, under paths that start with `path`. A string that holds
+/// a JSON object or array is flattened too. A member with a generated name becomes an array element
+/// with a `name` and a `value`, so that the paths are the same in every run.
 fn flatten(path: String, value: &Value, leaves: &mut BTreeMap<String, Value>) {
     match value {
         Value::Object(members) if !members.is_empty() => {

@@ -181,7 +181,8 @@ impl Pattern {
 }
 
 impl Part {
-    /// Derives a part from its text in each run.
+    /// Derives a part from its text in each run. It is a literal if all texts are equal, a time if
+    /// one offset from the clock fits every run, and otherwise a variable.
     fn derive(column: &[String], periods: &[&Period]) -> Self {
         if column.iter().all(|text| *text == column[0]) {
             return Self::Literal(column[0].clone());
@@ -193,6 +194,8 @@ impl Part {
             let unit = epoch_unit(&column[0], periods[0].end());
             return Self::Time { offset, unit };
         }
+        // A variable is named after its value, so that equal values in different leaves are linked.
+        // A short value can be equal by chance, so its name has its text from every run.
         let name = match bare_id(&column[0]) {
             id if id.len() >= MIN_DISTINCTIVE_LEN => id.to_owned(),
             _ => column.join(" "),
@@ -217,6 +220,8 @@ impl Part {
                 let common = intersect(offset(word.as_str(), period)?, expected.clone());
                 let has_unit = epoch_unit(word.as_str(), period.end()) == *unit;
                 let time = parse_time(word.as_str(), period.end())?;
+                // The offset gives the moments at which the value can have been written. They must
+                // be in the run, and not all in a stretch in which the system did no work.
                 let is_possible = !common.is_empty()
                     && !period.was_silent(&(time - common.end()..=time - common.start()));
                 (has_unit && is_possible).then_some(word.end())?
@@ -356,6 +361,7 @@ fn match_parts<'p>(parts: &'p [Part], text: &str, period: &Period) -> Option<Bin
         {
             path.push((start, lengths));
         }
+        // Try the next shorter length of the last part. If it has none left, go back one part.
         start = loop {
             let (start, lengths) = path.last_mut()?;
             match lengths.next_back() {

@@ -183,6 +183,8 @@ impl Assessment {
         let Some(unfinished) = unfinished.filter(|_| !is_final) else {
             return;
         };
+        // `is_incomplete`: an expected record is missing or wrong. `has_extra_record`: the system
+        // stores a record that the fault-free runs do not have.
         let is_incomplete =
             differences().any(|difference| difference.kind != DifferenceKind::Unexpected);
         let has_extra_record = differences().any(|difference| {
@@ -190,6 +192,8 @@ impl Assessment {
                 && difference.store_kind != StoreKind::Requests
         });
         let timer = comparison.timer.as_deref().or(comparison.expiry.as_deref());
+        // Pending work is judged by itself. Without any, the result is inconclusive if there is a
+        // sign that the system would still change the state.
         if !unfinished.reasons.is_empty() {
             self.add_unfinished(unfinished, timer, manifest);
         } else if comparison.has_leftovers && timer.is_some() {
@@ -254,6 +258,7 @@ impl Assessment {
         );
     }
 
+    /// Adds the reason that `work` is unfinished. The last argument comes from `time_limit`.
     fn add_limit(
         &mut self,
         mark: Mark,
@@ -404,8 +409,9 @@ pub(crate) fn drop_repeats(comparison: &mut Comparison, requests: &[&FlowCall]) 
     differences.len() < count
 }
 
-/// Returns whether `status` is a request's final answer in a race. No fault explains a 500 there, so
-/// a retry would only hide an exception.
+/// Returns whether `status` is a final refusal of a request in a race. That is a client error that
+/// is not retryable, or a 500. A race injects no fault that could explain a 500, so a retry would
+/// only hide an exception.
 pub(crate) fn is_refusal(status: u16) -> bool {
     status == 500 || status >= 400 && !is_retryable(Some(status))
 }

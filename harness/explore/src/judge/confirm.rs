@@ -23,8 +23,10 @@ pub(crate) enum Shortcut {
     Decisive,
 }
 
-/// The damage of a test, and whether the fault has failed a call. Only then can a retry be waiting
-/// in memory, so a kill with the same damage proves nothing about it.
+/// What a careful run must confirm: the damage of a test, and whether its fault makes a call fail.
+///
+/// Only after a failed call can a retry be waiting in memory. The rerun of a kill therefore proves
+/// nothing about a failed call with the same damage.
 type Claim = (BTreeSet<DamageKey>, bool);
 
 fn claim(outcome: &Outcome) -> Claim {
@@ -34,8 +36,11 @@ fn claim(outcome: &Outcome) -> Claim {
     )
 }
 
-/// Returns the result that counts. A careful wait that was cut short cannot tell whether a long timer
-/// would finish the work, but the fast one has got to the horizon (`streaq-polls-often`).
+/// Chooses between the results of a test's fast run and its careful rerun.
+///
+/// The careful result counts, with one exception. If the careful wait was cut short and is
+/// inconclusive, it cannot tell whether a long timer would finish the work. A fast run that reached
+/// the horizon and found the work lost or stuck then decides (`streaq-polls-often`).
 fn weigh(fast: &Outcome, careful: Outcome) -> Outcome {
     let is_unfinished = matches!(fast.mark, Mark::Lost | Mark::Stuck) && !fast.is_cut_short;
     if is_unfinished && careful.is_cut_short && careful.mark == Mark::Inconclusive {
@@ -76,11 +81,13 @@ impl Confirmations {
             }
             (Shortcut::Forked | Shortcut::Hurried, _) => {}
         }
+        // Find the claim whose rerun can vouch for this test. It may be that of an earlier test.
         let mut claimed = claim(&outcome);
         let verdict = {
             let mut verdicts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            // A fast wait can miss the repair of one part alone. Forking cannot, so it is enough that
-            // fresh processes show this damage among more.
+            // A forked test can share the rerun of a claim that has the same damage and more. A
+            // hurried test cannot, because a fast wait can miss the repair of just one part of the
+            // damage.
             if shortcut == Shortcut::Forked
                 && outcome.mark.is_failure()
                 && !claimed.0.is_empty()
@@ -90,7 +97,8 @@ impl Confirmations {
             {
                 claimed = wider.clone();
             }
-            // An error has more ways to recover than a kill, so its rerun serves both.
+            // A system has more ways to recover from a failed call than from a kill. So if a failed
+            // call has claimed the same damage, its rerun serves this test too.
             claimed.1 |= verdicts.contains_key(&(claimed.0.clone(), true));
             if verdicts
                 .get(&claimed)
@@ -100,7 +108,9 @@ impl Confirmations {
             }
             Arc::clone(verdicts.entry(claimed.clone()).or_default())
         };
-        // The lock is released by now, so a rerun blocks only the tests with the same claim.
+        // The first test with this claim does the rerun, and gets its result in `careful`. The
+        // others wait for it. The lock is released by now, so tests with other claims are not
+        // blocked.
         let mut careful = None;
         let is_upheld = *verdict.get_or_init(|| claim(careful.insert(rerun())).0 == claimed.0);
         match careful {

@@ -2,6 +2,9 @@
 //!
 //! The calls at which a fault causes the damage are not part of its identity, because their names
 //! change with ordinary edits.
+//!
+//! Consecutive tests with the same damage form a `Window`. An `Extent` sums up the windows of one
+//! kind of damage under one kind of fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -81,7 +84,8 @@ pub(crate) struct Extent {
 /// Returns the windows of `flow`'s kind of message in `outcomes`, which are in plan order.
 pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a>> {
     let mut windows: Vec<Window<'a>> = Vec::new();
-    // The windows that the previous test of each fault and process was in.
+    // A series is the tests with the same faults, process and variant. For each series, this has
+    // the windows that its next test can extend, as indexes into `windows`.
     let mut open: BTreeMap<_, BTreeMap<DamageKey, usize>> = BTreeMap::new();
     // A test without a verdict says nothing about its crash point, so it does not end a window.
     let outcomes = outcomes
@@ -100,6 +104,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
                 outcome.test.awaits_acknowledgment,
             ))
             .or_default();
+        // Close the windows whose damage this test does not show. An inconclusive test closes none.
         // Pairs are tested in random order, so they have no neighbors and form one window.
         if outcome.mark != Mark::Inconclusive && trigger.then.is_none() {
             // The same damage has another cause if it hits the next message, or if the job never ends.
@@ -117,6 +122,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
         let position = flow
             .position(&outcome.test)
             .filter(|_| trigger.then.is_none());
+        // Add the test to the open window of each of its kinds of damage, or start a new one.
         for (key, amount) in damage {
             let index = *open.entry(key.clone()).or_insert_with(|| {
                 windows.push(Window {

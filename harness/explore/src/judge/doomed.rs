@@ -58,6 +58,7 @@ impl Writes {
     /// Returns the writes that the job with the call `error` has made before it, unless they were
     /// rolled back. `calls` are those of its process.
     pub(crate) fn of_job_before(calls: &[&AnsweredCall], error: CallId) -> Self {
+        // A statement inside a transaction counts only if a later commit includes it.
         let is_committed = |answered: &&AnsweredCall| {
             match &answered.call.normalized.signature {
             Signature::Statements(sql) if answered.is_in_transaction => calls.iter().any(|later| {
@@ -72,7 +73,8 @@ impl Writes {
             .rev()
             .copied()
             .filter(|answered| answered.call.id < error);
-        // A status that a finished job has left is not this job's to replace.
+        // Go back only to the call that settled the previous job's message without receiving a new
+        // one. A status that a finished job has left is not this job's to replace.
         let job_calls =
             earlier.take_while(|answered| answered.settled == 0 || answered.received > 0);
         Self::among(job_calls.filter(is_committed))
@@ -207,15 +209,19 @@ impl Doomed {
         }
     }
 
+    /// Returns whether `difference` has a value that the job has written and would have replaced,
+    /// such as a status of `processing`.
     fn has_intermediate_value(&self, difference: &Difference) -> bool {
         let mut values = written_values(difference);
         match self {
-            // An error text beside a status does not finish that status.
+            // The record shows the failure. A column is still intermediate if the job updated it
+            // before the error and not afterward, even if an error text is now beside it.
             Self::PermanentError { before, after, .. } if self.is_record(difference) => {
                 values.any(|change| {
                     before.update(difference, change) && !after.update(difference, change)
                 })
             }
+            // The record does not show the failure, so any write before the error counts.
             Self::PermanentError { before, .. } => {
                 values.next().is_some() && !before.to(difference).is_empty()
             }

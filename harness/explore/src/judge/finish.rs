@@ -49,7 +49,8 @@ impl Unfinished {
     pub(crate) fn update(&mut self, mut reasons: Vec<Reason>, waited: Duration, passed: &Passed) {
         for reason in &mut reasons {
             if let Reason::Queue { slow_recovery, .. } = reason {
-                // The horizon covers the library's recovery, so that excuse is gone.
+                // A wait that has reached the horizon was long enough for the library's own
+                // recovery, so a slow recovery no longer explains the remaining messages.
                 slow_recovery.take_if(|_| *passed == Passed::End);
             }
         }
@@ -242,6 +243,8 @@ impl Pace {
             return None;
         }
         let differences = || comparison.differences.iter();
+        // There are three cases: the state is correct, it is untouched, or it is wrong.
+        // `is_certain` is whether it can no longer change, so that no further wait is needed.
         let is_certain = if comparison.differences.is_empty() {
             // Some libraries keep an unfinished job in a key that expires.
             let mut notes = comparison.notes.iter();

@@ -133,8 +133,12 @@ pub(crate) fn has_new_differences(comparison: &Comparison, before: &Comparison) 
     !all_places(comparison).is_subset(&all_places(before))
 }
 
-/// Removes what a wait has done to `comparison` through no fault of the system. `before` is from
-/// the start of the wait, and `was_idle` is whether no work was pending then.
+/// Removes the differences in `comparison` that a wait has caused through no fault of the system.
+/// `before` is from the start of the wait, and `was_idle` is whether no work was pending then.
+///
+/// First, the differences that a fault-free run gets too (`drift`) are removed. Then, if the system
+/// was idle and correct before the wait, only extra work and unexpected external requests still
+/// count.
 pub(crate) fn discount(
     comparison: &mut Comparison,
     before: Comparison,

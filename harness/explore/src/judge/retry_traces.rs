@@ -15,6 +15,7 @@ use crate::model::flow::Flow;
 /// The evidence about one test.
 pub(crate) struct RetryTraces<'a> {
     flow: &'a Flow,
+    /// The writes of the test.
     made: Writes,
     fault_free: Writes,
     /// Whether the job cannot succeed, so that its record may rightly show another outcome.
@@ -87,6 +88,13 @@ impl<'a> RetryTraces<'a> {
             && commands.iter().all(|name| name.contains("INCR"))
     }
 
+    /// Returns whether `difference` is one of these traces:
+    ///
+    /// - An extra row in a table that only the test has written to, such as an error log.
+    /// - A changed row in a table that the fault-free run writes to as well, if only the error path
+    ///   sets the changed columns. For a doomed job, any change that is not extra work qualifies
+    ///   too.
+    /// - An extra Redis key that counts errors, or that belongs to a worker library.
     fn is_trace(&self, difference: &Difference) -> bool {
         match (difference.store_kind, difference.kind) {
             (StoreKind::Table, DifferenceKind::Unexpected) => {

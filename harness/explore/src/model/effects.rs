@@ -1,5 +1,8 @@
-//! What an action does without faults. The gate remembers that, so that a job which has stopped
-//! working cannot pass for one whose bugs are fixed.
+//! What an action does without faults. An *action* is one kind of message, and an *effect* is one
+//! part of the state that it changes.
+//!
+//! The effects are saved with the accepted findings. A job that has stopped working has no findings
+//! either, so without them it would look like a job whose bugs are fixed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -121,7 +124,11 @@ impl Effects {
         }
     }
 
-    /// Finds each of the `accepted` effects among these. `tables` are all that exist now.
+    /// Returns the fate of each of the `accepted` effects. `tables` are all that exist now.
+    ///
+    /// An effect is kept if the action still has it in full, or if its column ends with the same
+    /// values without the update. Otherwise, it is renamed if its address is gone and a new effect
+    /// has the same parent. In all other cases it is lost.
     pub(crate) fn trace<'a>(
         &'a self,
         accepted: &'a BTreeSet<Effect>,

@@ -136,6 +136,9 @@ pub struct TestCase {
 
 /// The identity of a test: the kind, site and frequency of each of its faults. Unlike the test's
 /// description, it does not depend on which other calls the system makes.
+///
+/// The fields are the `(fault, site, every)` of each fault, the messages, and whether the test has
+/// `in_one_process` or `awaits_acknowledgment`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TestKey(Vec<(FaultKind, Site, bool)>, Load, bool);
 
@@ -284,7 +287,8 @@ impl TestCase {
                 part.every,
                 &part.kind,
                 &part.against,
-                // The first applies only to requests, and the second only to jobs.
+                // The two flags can share a value, because the first applies only to requests and
+                // the second only to jobs.
                 part.races_its_repeat() || part.in_one_process,
             )) + &digest(&part.site)
         });

@@ -42,7 +42,8 @@ struct Occurrences {
     is_open: bool,
     takes_permanent_lock: bool,
     count: usize,
-    /// For each of the two digests of a request, up to one more than [`MAX_CONSTANT_VALUES`].
+    /// The distinct values seen for each of the two digests in `SurveyedCall::values`. Each set
+    /// holds at most one more than [`MAX_CONSTANT_VALUES`], which is enough to show that it varies.
     values: [BTreeSet<u64>; 2],
     longest_gap: Duration,
     longest_duration: Duration,
@@ -174,6 +175,7 @@ impl Routine {
                 let replies = seen.replies.keys().map(|kind| (Arc::clone(call), *kind));
                 routine.startup_replies.extend(replies);
             }
+            // A call is an idle call if it got a reply after startup, or is still waiting for work.
             let later = seen.replies.iter().filter(|(_, at)| **at >= started_up);
             let mut replies: BTreeSet<ReplyKind> = later.map(|(kind, _)| *kind).collect();
             let blocks = seen.longest_duration > BLOCKING;
@@ -317,7 +319,9 @@ impl Routine {
                 let latest = seen.replies.iter().max_by_key(|(_, at)| **at);
                 let found_nothing =
                     latest.is_some_and(|(kind, _)| routine.idle[call].contains(kind));
-                // A poll that found something may lead to more work, so wait for the next one.
+                // A poll that found something may lead to more work, so wait for the next one. The
+                // latest occurrence (index 1) therefore counts only if it has returned with an idle
+                // reply. Otherwise the one before it (index 0) must be after `since`.
                 let counted = usize::from(found_nothing && !seen.is_open);
                 (periodic.blocks && seen.is_open) || seen.latest[counted] > since
             });

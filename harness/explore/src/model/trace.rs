@@ -100,6 +100,9 @@ impl GeneratedNames {
 
 impl Trace {
     /// Returns the points of one run. `since` is the start of the phase.
+    ///
+    /// Each call has two *sides*: the moment before it, which has no reply, and the moment after
+    /// it. Each side becomes a point, unless it belongs to the routine of an idle process.
     pub(crate) fn new(
         calls: &[AnsweredCall],
         routine: &Routine,
@@ -129,16 +132,24 @@ impl Trace {
             let progress = processes.entry(process).or_default();
             let idle_values = routine.idle_values(&process.role, call, reply);
             let digests = &answered.call.values;
+            // Whether the request has the values of an idle process, or `None` if they cannot tell.
             let is_usual =
                 idle_values.map(|idle| digests.iter().any(|digest| idle.contains(digest)));
+            // Count the occurrences without those that have idle values. `nth` numbers the point.
+            // `similar` counts only the requests that are equal except for numbers, IDs and times.
             let stable = generated.resolve(call);
             let nth = counts.entry((&process.role, stable, reply)).or_insert(0);
             *nth += u32::from(is_usual != Some(true));
             let similar = counts_by_digest.entry((&process.role, call, reply, digests[1]));
             let similar = similar.or_insert(0);
             *similar += u32::from(is_usual != Some(true));
+            // A call that an idle process makes too can still be work: if it is a write with
+            // unusual values or, when the values cannot tell, if it gets an unusual reply that is
+            // not empty.
+            //
             // Once there is data, a periodic call can keep finding or reporting it, so only one
-            // occurrence per message counts. One script can serve several purposes, though.
+            // occurrence per message counts as work. One script can serve several purposes, so that
+            // limit applies to `similar` requests if the values are known.
             let is_idle = routine.is_idle_call(&answered.call)
                 && match (reply, is_usual) {
                     (_, Some(is_usual)) => is_usual || !answered.is_durable || *similar > messages,
@@ -167,7 +178,8 @@ impl Trace {
             };
             steps.push(progress.step(point, answered, routine));
         }
-        // A process can have other effects inside a transaction, so a commit needs a point before it.
+        // Remove the idle writes that have a point after all. For a commit, only a point before it
+        // counts, because a process can have other effects inside a transaction.
         let covers_call = |point: &&CrashPoint| {
             point.reply.is_none() || !matches!(point.call.signature, Signature::Commit(_))
         };
@@ -274,6 +286,7 @@ impl Trace {
         if merge != Merge::ExceptLast {
             return groups;
         }
+        // Give the last point of a group its own test if the process may have replied by then.
         let split = groups.into_iter().flat_map(|mut group| {
             let may_have_replied = self
                 .steps
@@ -307,6 +320,8 @@ impl Progress {
         let previous = self.previous.take();
         let has_changed_state = is_after && is_durable;
         let follows = if has_changed_state { None } else { previous };
+        // The next point can merge with this one only if no durable change can lie between them. A
+        // durable call allows that only after its reply, and only if the process waits for it.
         let is_exact = is_after && answered.is_awaited;
         self.previous = (is_exact || !is_durable).then(|| point.clone());
         Step {

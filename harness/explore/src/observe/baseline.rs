@@ -52,7 +52,7 @@ pub(crate) struct Baseline {
     /// See [`Controls::afterward`].
     pub(crate) afterward: Vec<AnsweredCall>,
     pub(crate) workloads: BTreeMap<Load, Workload>,
-    /// It does not have the explored jobs yet.
+    /// The registered jobs and the skipped samples. The explored jobs are not filled in yet.
     pub(crate) jobs: JobCoverage,
     /// The workloads of the race tests. Their controls run when the first test needs them.
     races: BTreeMap<Load, OnceLock<Result<Workload, ExploreError>>>,
@@ -80,6 +80,8 @@ pub(crate) struct Workload {
 }
 
 impl Baseline {
+    /// Derives the filter, and then a workload for each load of the control runs. A sample whose
+    /// runs are unusable is skipped. For any other load, that is an error.
     pub(crate) async fn new(context: &Context, controls: Controls) -> Result<Self, ExploreError> {
         let manifest = context.manifest();
         let mut failed = controls.failed;
@@ -128,7 +130,7 @@ impl Baseline {
                 Err(error) => return Err(error),
             }
         }
-        // A kind needs the workloads of all faults.
+        // Different faults use different loads of a kind. If one load has failed, skip the kind.
         workloads.retain(|load, _| failed.iter().all(|(other, _)| other.kind != load.kind));
         let skipped = skipped(manifest, &failed);
         if workloads.is_empty() {
@@ -487,6 +489,9 @@ impl Workload {
         Ok(sampled)
     }
 
+    /// Returns all states that are correct. The first is that of the natural order, derived from
+    /// two more runs. The others come from other orders of the messages, from a race whose late
+    /// work is not deferred, and from a new instance that processes the follow-up message.
     async fn run_more_controls(&self, context: &Context) -> Result<Vec<Expected>, ExploreError> {
         let serial = |order: &Vec<u32>, variant| self.serial(order, variant);
         let first = &self.orders[0];

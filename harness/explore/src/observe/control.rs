@@ -131,6 +131,7 @@ async fn observe(
     deployments: &mut Vec<Deployment>,
 ) -> Result<Controls, ControlError> {
     wait_for_startup(deployments).await?;
+    // Record what the two systems without work have done by the end of their startup.
     let mut startup = deployments[0].calls().answered.clone();
     let started_up = deployments[0].now();
     let mut idle = vec![deployments[0].state().await?, deployments[1].state().await?];
@@ -164,6 +165,8 @@ async fn observe(
     if observer.idle.is_skipping() {
         observer.catch_up().await;
     }
+    // Three things run at once: the idle run keeps learning the routine, the fault-free pairs run,
+    // and the restart run restarts its processes and then skips time when a pair asks for it.
     let restart_run = async {
         let states = observer.restart().await;
         observer.answer(received).await;
@@ -184,11 +187,13 @@ async fn observe(
             Err(error) => return Err(ControlError::Workload(error)),
         }
     }
+    // Take the last states, once the idle run is as old as the longest fault-free run.
     let mut restarted = restarted?;
     observer.catch_up().await;
     idle.push(observer.idle.state().await?);
     if fault_free.values().any(|runs| !runs[0].late.is_empty()) {
-        // The expected states are this old too.
+        // The expected states include late work, so they were taken after a long wait. Add the
+        // state of a system without work that has waited too.
         restarted.push(observer.restart.state().await?);
     }
     startup.retain(|answered| !context.routine().is_idle_call(&answered.call));
@@ -213,9 +218,9 @@ async fn observe(
     })
 }
 
-/// Runs the pair of each load, and returns the results in the order of `loads`. No pair starts after
-/// one has failed, unless that is a sample's. `first` has the deployments of the first load, if they
-/// are running.
+/// Runs the *pair* of each load, which is its two fault-free runs, and returns the results in the
+/// order of `loads`. No pair starts after one has failed, unless the failed one belongs to a
+/// sample. `first` has the deployments of the first load, if they are running.
 async fn run_pairs(
     context: &Context,
     loads: &[Load],

@@ -126,6 +126,7 @@ impl Pair {
             results = submit_all(&deployments, &runs) => results,
         };
         record_length();
+        // Search the first deployment for late work while it is still running.
         let mut late = None;
         let mut has_extra_messages = false;
         if let Ok(finished) = &mut results {

@@ -118,6 +118,8 @@ fn lacks_route(manifest: &Manifest, call: &NormalizedCall) -> bool {
         })
 }
 
+/// Returns the names of the sample's jobs, its durable calls as `PROCESS CALL`, and `files` if its
+/// state has any. Fails with the reason if the sample leads to no job or has no effect.
 fn effects(
     context: &Context,
     controls: &Controls,

@@ -272,6 +272,8 @@ impl Serial {
         }
     }
 
+    /// Makes this run on `deployment`. Submits the messages of `order` and reads the state. Then
+    /// submits the `extra` messages and skips `age`, and reads the state after each step.
     async fn submit(&self, deployment: &Deployment) -> Result<FaultFree, RehearsalError> {
         let mut client = Client {
             run: self,

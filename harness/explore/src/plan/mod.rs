@@ -595,6 +595,7 @@ impl Planner<'_> {
             });
             tests.extend(holds.map(|point| at(point, other)));
         }
+        // Two jobs in one process can also race on its memory, which no call shows.
         let shared = points.clone().filter(|point| {
             self.manifest().is_concurrent(&point.process) && may_share_memory(flow, point)
         });
@@ -757,6 +758,10 @@ impl Planner<'_> {
         templates.any(|template| template.placeholders().any(|name| name == "scratch"))
     }
 
+    /// Returns one test for each group of equivalent crash points of `role` in `trace`.
+    ///
+    /// For a fault that stops a process, `Trace::groups` forms the groups. For other faults, each
+    /// point has its own test, except that the statements of one transaction can share one.
     fn at_calls(&self, role: &RoleName, trace: &Trace, has_files: bool) -> Vec<TestCase> {
         if self.fault.kills() {
             let merge = match self.fault {
@@ -794,6 +799,7 @@ impl Planner<'_> {
         let may_merge =
             self.fault.can_follow() && self.fault.fails_call() && !self.scope.request.thorough;
         let mut groups: Vec<Vec<&CrashPoint>> = Vec::new();
+        // Whether the previous step was inside a transaction, so that the next may join its group.
         let mut is_open = false;
         for step in trace.steps.iter().filter(applies) {
             // An error at any statement aborts the whole transaction, unless it has a savepoint.

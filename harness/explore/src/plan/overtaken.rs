@@ -31,7 +31,12 @@ impl Acknowledgment {
     }
 }
 
-/// Returns what to wait for while the call at `point` is held.
+/// Returns the acknowledgments to wait for while the call at `point` is held. Only a point before a
+/// call that does work has any:
+///
+/// - The last work for a Kafka record can be overtaken by that record's commit, or by the next one.
+/// - Any other produce for a received message can be overtaken by that message's commit.
+/// - A server's produce that follows no delivery can be overtaken by the reply to its client.
 pub(crate) fn acknowledgments(flow: &Flow, point: &CrashPoint) -> &'static [Acknowledgment] {
     let earlier = flow
         .up_to(point)

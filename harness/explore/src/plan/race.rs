@@ -25,6 +25,7 @@ struct Access {
 }
 
 impl Access {
+    /// Returns `None` if the call cannot conflict with any other, as with a receive.
     fn of(call: &FlowCall) -> Option<Self> {
         let (names, writes) = match (&call.call.signature, call.kind) {
             (
@@ -109,6 +110,11 @@ fn actor<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<(&'f FlowCall, Vec<&'
 }
 
 /// Returns whether to hold the actor of `flow` before the call at `point` while `other` runs.
+///
+/// The held call must conflict with a call of `other`. One of these must be true too:
+/// - An earlier call of the same actor also conflicts with `other`.
+/// - The actor can be overtaken by another job of its own message (`has_siblings`).
+/// - The job may write a value that was read before it was enqueued (`may_be_stale`).
 pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
     let Some((held, earlier)) = actor(flow, point).filter(|_| point.reply.is_none()) else {
         return false;

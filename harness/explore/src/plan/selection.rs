@@ -64,6 +64,8 @@ struct Selection {
 }
 
 impl Selection {
+    /// Returns whether to keep `test`, and records what it covers. Of several tests that cover the
+    /// same reads or the same point of a library, only the first is kept.
     fn admit(&mut self, test: &TestCase, flow: &Flow) -> bool {
         let Some(point) = test.site.crash_point() else {
             return true;
@@ -72,6 +74,7 @@ impl Selection {
         let Some((target, earlier)) = calls.split_last() else {
             return true;
         };
+        // The calls at the test's own point, and at the points that were merged into it.
         let covered: Vec<&FlowCall> = test
             .points()
             .filter_map(|point| flow.up_to(point)?.pop())

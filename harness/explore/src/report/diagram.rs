@@ -56,6 +56,8 @@ pub(crate) fn diagrams(flow: &Flow, example: &Outcome) -> [Diagram; 2] {
     })
 }
 
+/// Returns the rows of the test. A write is marked as repeated once its process has made it more
+/// often than the test's messages would cause without a fault.
 fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
     let mut rows = Vec::new();
     let mut seen = IndexSet::new();
@@ -93,6 +95,8 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
     shorten(rows, fault.unwrap_or_default())
 }
 
+/// Returns the rows of the fault-free run. The Nth occurrence of a call is marked as missing if the
+/// test made that call fewer than N times.
 fn without_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
     let mut rows = Vec::new();
     let mut fault = 0;

@@ -98,6 +98,8 @@ pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
     joined
 }
 
+/// Returns the findings of one kind of message, each with the rank of its leading damage. Each
+/// window joins the first group in which a member explains it, or else starts a new group.
 fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
     let members = windows(flow, outcomes).into_iter().map(|window| Member {
         diagnosis: Diagnosis::new(flow, &window),
@@ -233,6 +235,8 @@ impl Member<'_> {
     }
 }
 
+/// Builds one finding from `group`. The first member provides the title, the cause and the fix. The
+/// others add their damage and their tests.
 fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
     let lead = &group[0];
     let mut ranked: Vec<&Member<'_>> = group.iter().collect();
@@ -347,6 +351,7 @@ impl Finding {
         }
     }
 
+    /// Merges `other`, which is the same bug, into this finding.
     fn absorb(&mut self, mut other: Self) {
         // The pattern of a race says more than the shape of a second delivery.
         if other.shape.is_some()

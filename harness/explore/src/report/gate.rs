@@ -222,6 +222,8 @@ impl AcceptedFindings {
         let found = extents(&run.plan.flows, run.outcomes);
         let mut gone = self.gone(run, &found);
         let mut notes = Vec::new();
+        // Damage is known if its entry covers its extent, or if it is only a further column of an
+        // accepted `update`. All other damage is new.
         let judged = found.iter().map(|(key, faults)| {
             let status = if let Some(entry) = self.find(key) {
                 let known = || (Status::Known, entry.reason.clone().unwrap_or_default());
@@ -381,6 +383,8 @@ impl AcceptedFindings {
         lines
     }
 
+    /// Describes the faults that were tested when the findings were accepted, but not in `run`.
+    /// Such a fault is only a note if the options of the run leave it out.
     fn check_tested(&self, run: &GatedRun<'_>) -> Vec<(Status, String)> {
         let tested = run.tested();
         let mut lines = Vec::new();

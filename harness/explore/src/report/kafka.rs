@@ -35,6 +35,7 @@ pub(crate) struct Suspects<'a> {
     next_write: Option<&'a FlowCall>,
 }
 
+/// Returns whether `call` writes a record. Such a call has a partition but no consumer group.
 fn is_produce(call: &FlowCall) -> bool {
     !call.kind.is_delivery()
         && call

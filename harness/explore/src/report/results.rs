@@ -138,6 +138,7 @@ pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
     let mut merged = Merged::default();
     let mut found: Outcomes = BTreeMap::new();
     let mut pairs = 0;
+    // A later iteration overwrites an earlier one, so the reverse order lets the first run win.
     for run in runs.iter().rev() {
         for (key, mut outcome) in read_outcomes(run)? {
             outcome.history = copy_files(outcome.history.as_deref(), run, directory)?;

@@ -62,6 +62,8 @@ pub(crate) struct Diagnosis<'a> {
 }
 
 impl<'a> Diagnosis<'a> {
+    /// Finds the cause of `window` and its owner. The application is the owner unless a library's
+    /// known window, a library's failed call or a trade-off explains the damage.
     pub(crate) fn new(flow: &'a Flow, window: &Window<'_>) -> Self {
         let mut cause = Suspects::new(flow, window).and_then(|suspects| suspects.cause());
         let mut owner = cause.and_then(|(shape, call)| library_owner(flow, shape, call));
@@ -165,6 +167,8 @@ fn is_around_job(flow: &Flow, target: &FlowCall) -> bool {
     is_library(&target) && (before[delivery + 1..].iter().all(is_library) || after.all(is_library))
 }
 
+/// Returns a trade-off if the damage is a single repeat of a request, and each test of the window
+/// has one fault that makes this repeat unavoidable.
 fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     let difference = window.difference()?;
     let is_unavoidable = |outcome: &&Outcome| {
@@ -326,6 +330,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
         Some((Shape::ClaimNotReleased, claim))
     }
 
+    /// Blames the call that opens the window if it wrote the wrong value and was repeated, or if it
+    /// is the first of two writes that one transaction could hold.
     fn cause_of_wrong_value(&self, difference: &Difference) -> Option<Cause<'a>> {
         let opening = *self.done.last()?;
         if difference.kind != DifferenceKind::MissingExpiry
@@ -339,6 +345,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
         is_split.then_some((Shape::TwoWrites, opening))
     }
 
+    /// Returns the call to blame for a duplicate. That is usually the last write to the damaged
+    /// state before the window, or else the call that opens the window.
     fn repeated_write(&self) -> Option<&'a FlowCall> {
         let difference = self.window.difference()?;
         let is_write =
@@ -427,6 +435,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .any(|call| call.kind == CallKind::Write && !self.flow.is_library_call(call))
     }
 
+    /// Explains work that was never done. The first of these cases that applies decides:
+    ///
+    /// 1. The message had already left its queue, and the work was not retried.
+    /// 2. A call failed, and the work was not retried.
+    /// 3. The write that opens the window took effect, but the closing call never followed.
     fn cause_of_loss(&self) -> Option<Cause<'a>> {
         let is_retried = self.is_retried();
         if let Some(removal) = self.removal()

@@ -40,6 +40,8 @@ pub(super) struct Allowances<'a> {
     pub(super) repeats: Vec<&'a FlowCall>,
     /// What the job has done, if the fault keeps it from succeeding.
     pub(super) doomed: Option<Doomed>,
+    /// Whether the test is a race whose held call stands for a job that still waits in its queue.
+    /// Only the columns that `held_write` has overwritten then count as differences.
     pub(super) is_queued_hold: bool,
     /// The held call, if it has changed anything.
     pub(super) held_write: Option<NormalizedCall>,
@@ -47,7 +49,8 @@ pub(super) struct Allowances<'a> {
 }
 
 impl Allowances<'_> {
-    /// Removes those differences. Returns the traces of a retry among them.
+    /// Removes the allowed differences from `comparison`. Returns the traces of a retry among them.
+    /// Those are allowed for a doomed job only if it has recorded its failure.
     pub(super) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
         drop_repeats(comparison, &self.repeats);
         let is_handled = self
@@ -75,8 +78,8 @@ pub(super) struct Wait {
     pub(super) before: State,
     pub(super) was_idle: bool,
     pub(super) passed: Passed,
-    /// If it has leaped while no long timer was known: the state before, and whether no work was
-    /// pending then.
+    /// The state before the wait leaped ahead in time, and whether no work was pending then. Set
+    /// only if the wait has leaped while no long timer was known.
     pub(super) before_leap: Option<(State, bool)>,
 }
 
@@ -85,7 +88,9 @@ impl Settled<'_> {
         self.compare_after(&self.state, &self.waits)
     }
 
-    /// Compares the `state` that followed `waits`.
+    /// Compares the `state` that followed `waits`, without the differences that waiting alone has
+    /// caused. Each wait is judged against the comparison at its start, which is computed in the
+    /// same way from the earlier waits.
     fn compare_after(&self, state: &State, waits: &[Wait]) -> Comparison {
         let mut comparison = self.compare_as_is(state);
         if let Some((wait, earlier)) = waits.split_last() {
@@ -113,6 +118,8 @@ impl Settled<'_> {
             .filter(|_| has_new_differences(&self.compare(), &before))
     }
 
+    /// Compares `state` and applies the allowances, but ignores the waits. A state that equals
+    /// `twice` is correct too.
     fn compare_as_is(&self, state: &State) -> Comparison {
         let mut comparison = self.workload.compare(state);
         if let Some(twice) = self.twice.map(|expected| expected.compare(state))
@@ -125,6 +132,7 @@ impl Settled<'_> {
         comparison
     }
 
+    /// Returns whether the differences, or whether work is pending, have changed since any leap.
     pub(super) fn is_changed_by_leap(&self) -> bool {
         self.waits.iter().enumerate().any(|(index, wait)| {
             wait.before_leap.as_ref().is_some_and(|(before, was_idle)| {
@@ -134,7 +142,9 @@ impl Settled<'_> {
         })
     }
 
-    /// Returns whether work was done twice, and no late work is missing that would pass for lost.
+    /// Returns whether more waiting is pointless, because work was done twice. It is not pointless
+    /// if work is also missing and the workload has late work, which would then be mistaken for
+    /// lost.
     pub(super) fn is_beyond_repair(&self) -> bool {
         let comparison = self.compare();
         let is_incomplete = comparison

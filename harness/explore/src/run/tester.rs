@@ -239,6 +239,7 @@ impl Tester {
             is_canceled(&self.interrupt)
         });
         results
+            // The higher IDs belong to the tasks for source lines, which have no outcome.
             .filter(move |(id, _)| Some(*id) <= last_index)
             .filter_map(|(index, result)| match result {
                 Ok(outcome) => Some((index, outcome?)),
@@ -372,6 +373,9 @@ impl Tester {
         let planned = &self.traces_of(test).all_messages;
         let mut attempted = test.clone();
         let mut forces_follow_up = false;
+        // There are three reasons for another attempt: the crash point was not reached
+        // (`is_missed`), no rival ran during a race (`is_unopposed`), or a pass has to be checked
+        // with a follow-up message (`needs_follow_up`).
         for attempt in 1.. {
             let name = format!("{}-{attempt}", test.id());
             let mut trial = self.trial(workload, Some(&attempted), name.clone());

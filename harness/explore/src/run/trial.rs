@@ -186,6 +186,8 @@ struct Start<'a> {
 }
 
 impl<'a> Trial<'a> {
+    /// Runs the rehearsal, and judges it after its deployment has ended. If the state differs, this
+    /// can start further control runs.
     pub(crate) fn run(&self, slot: &Slot) -> Result<TrialResult, RehearsalError> {
         // The controls come first, because the running test compares its state with theirs.
         let with_follow_up = self
@@ -328,6 +330,9 @@ impl<'a> Trial<'a> {
         }
     }
 
+    /// Starts a deployment, observes the test on it, and ends it. The outer error means that the
+    /// deployment did not start. The inner error comes from the test, which then still has a
+    /// history.
     async fn rehearse(
         &self,
         slot: &Slot,
@@ -395,6 +400,12 @@ impl<'a> Trial<'a> {
         Ok((observed, ended))
     }
 
+    /// Runs the phases of a test on a started deployment:
+    ///
+    /// 1. Submits the workload and injects the faults.
+    /// 2. Waits for the recovery.
+    /// 3. Submits the follow-up message, if the test may still pass or had a permanent error.
+    /// 4. Watches for late effects, if the test may still pass.
     async fn observe(
         &self,
         deployment: &Deployment,
@@ -535,6 +546,8 @@ impl<'a> Trial<'a> {
         })
     }
 
+    /// Collects the facts that can excuse a difference from the fault-free runs, such as a repeat
+    /// that `delivery: at-least-once` allows.
     async fn allowances(
         &self,
         deployment: &Deployment,
@@ -652,6 +665,10 @@ impl<'a> Trial<'a> {
     }
 
     /// Watches the deployment until its state is final, or the horizon passes.
+    ///
+    /// The first phase watches the system and compares its state. It ends when the state is final,
+    /// a long silence has passed, or the time limit is reached. If the work is then unfinished and
+    /// can still be repaired, the second phase skips time up to the horizon.
     async fn settle(
         &self,
         deployment: &Deployment,
@@ -663,6 +680,7 @@ impl<'a> Trial<'a> {
         let timer = self.context.timings.begin(Part::Settle);
         let initial = start.initial;
         let mut final_state = None;
+        // After a long silence: the work that is still pending, which is left to the second phase.
         let mut left_to_timers = None;
         let failing: &[FaultId] = if self.only_holds_calls() {
             &[]
@@ -918,6 +936,7 @@ impl<'a> Trial<'a> {
         Ok(queue.map(|queue| format!("a message moved to the dead-letter queue `{queue}`")))
     }
 
+    /// Adds the reasons for the test's mark to `result`, with its notes and its comparison.
     fn assess(&self, observed: &Observed<'_>, result: &mut TrialResult) {
         let settled = observed.decisive();
         let mut comparison = settled.compare();

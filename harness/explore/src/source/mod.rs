@@ -75,6 +75,8 @@ pub(crate) fn attach(flow: &mut Flow, calls: &[TracedCall], files: &Files) {
         });
         let same: Vec<&Option<Source>> = same.map(|(_, source)| source).collect();
         let count = |keys: &[_]| keys.iter().filter(|other| *other == key).count();
+        // If all matching traced calls have one source, use it. Otherwise, pair the Nth call of the
+        // flow with the Nth traced call, but only if both runs made the call equally often.
         target.source = match &same[..] {
             [first, rest @ ..] if rest.iter().all(|source| source == first) => (*first).clone(),
             all if all.len() == count(&keys) => all[count(&keys[..index])].clone(),
@@ -84,6 +86,10 @@ pub(crate) fn attach(flow: &mut Flow, calls: &[TracedCall], files: &Files) {
 }
 
 /// Returns the source of each of the `calls` of one process.
+///
+/// A call normally gets one of the application's frames in its own stack. If it has none, it gets
+/// one from the stack's *origin*, which is the code that started its task. A call that belongs to a
+/// library's loop gets the name of that library instead.
 fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<Source>> {
     let is_own = |frame: &Frame| matches!(files.owner(&frame.file), Owner::Application(_));
     let own_frames = |stack: &Stack| -> Vec<Frame> {
@@ -126,6 +132,7 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
         };
         !call.traced.is_work || call.traced.receives && all.iter().any(finishes)
     };
+    // The lines that only start a library's loop. They do not explain the calls of that loop.
     let lasting: HashSet<Frame> = all
         .iter()
         .filter(|call| call.own.is_empty() && is_loop(call))

@@ -478,6 +478,9 @@ impl Deployment {
 
     /// Submits a message. Like a real client, retries until the system accepts it. Jobs wait for the
     /// end of each attempt, so that only a race test can let one overtake its request.
+    ///
+    /// Returns a rejection if the client gives up. `None` means that the test can go on: the
+    /// message was accepted, or its refusal is a possible result of a race or of a repeated sample.
     pub(crate) async fn submit(&self, number: u32) -> Result<Option<Rejection>, RehearsalError> {
         let message = message(number);
         let mut deadline = None;
@@ -638,6 +641,7 @@ impl Deployment {
     ) -> Result<Option<Unfinished>, RehearsalError> {
         let mut limit = TimeLimit::new(&self.manifest().limits, self.now());
         let clock = self.rehearsal.timekeeper().time().clock();
+        // The number of rounds in which a process was computing. Each counts as progress.
         let mut computed = 0;
         loop {
             // On a slow machine, a job can be silent for much longer than in the control runs.

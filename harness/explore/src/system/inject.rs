@@ -250,6 +250,7 @@ impl FaultPhase<'_> {
         let rehearsal = self.deployment.rehearsal();
         let parts: Vec<&TestCase> = test.parts().collect();
         if point.phase == Phase::Startup {
+            // `prepare` has already armed this fault, before the deployment started.
             injected.faults.push(FIRST_FAULT);
         }
         if test.races_at_startup() {
@@ -277,6 +278,8 @@ impl FaultPhase<'_> {
             .messages
             .submit_of(test.kind.as_deref());
         let is_direct = submit.is_direct();
+        // Such a test submits only the first message here. The code that completes its fault
+        // submits the others.
         let holds_first =
             test.fault.overlaps() || test.fault == FaultKind::Race || test.awaits_acknowledgment;
         (injected.rejection, injected.shortfall) = if test.fault == FaultKind::Restart && is_direct
@@ -692,8 +695,11 @@ impl FaultPhase<'_> {
             !deployment.activity(|activity| activity.is_open(hit.call))
                 && rehearsal.incarnations().contains(&hit.incarnation)
         };
+        // First, let the other jobs of the first message run.
         self.wait_for_others(hit, hit.at, limits.idle, is_done)
             .await?;
+        // Then `second` and `release` run together, because the second submission may get its reply
+        // only after the held call is released.
         let is_submitted = Cell::new(false);
         let second = async {
             let rejection = if test.races_its_repeat() {
@@ -887,6 +893,8 @@ impl FaultPhase<'_> {
 
     /// Lets other instances work while one is held: first on the other messages, and then on the
     /// held instance's own message.
+    ///
+    /// Returns the shortfall if another instance should have taken over, but none did.
     async fn overlap(&self, test: &TestCase, hit: &Hit) -> Result<Option<String>, RehearsalError> {
         let rehearsal = self.deployment.rehearsal();
         let held = &hit.incarnation;
@@ -904,6 +912,7 @@ impl FaultPhase<'_> {
             }
             since = self.deployment.now();
         }
+        // End the held instance's lease, so that another instance can get its message.
         let has_expired = rehearsal.expire_deliveries(held, |_| true).await > 0;
         // Only a suspended process stops renewing a lease that the harness cannot end.
         let has_lease = has_expired

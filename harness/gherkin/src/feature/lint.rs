@@ -249,6 +249,8 @@ pub(crate) fn locate_syntax_error(text: &Arc<FeatureText>) -> Vec<Problem> {
     found.into_iter().map(relocate).collect()
 }
 
+/// Does the search of `locate_syntax_error` in `text`, which is a whole file or one chunk of it.
+/// Reports an unsupported language or an uneven table row as such, instead of as a syntax error.
 fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
     let lines: Vec<&str> = text.text.split_inclusive('\n').collect();
     let has_content = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with('#');

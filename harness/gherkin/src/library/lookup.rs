@@ -37,7 +37,8 @@ impl Lookup {
         matches!(self, Self::Match { arguments, .. } if arguments.means_all_messages())
     }
 
-    /// Returns whether an invalid value is a misspelling of a known name.
+    /// Returns whether an invalid value is a misspelling of a known name. It must be similar to
+    /// that name, and have no more words than it.
     pub(crate) fn is_typo(&self) -> bool {
         matches!(self, Self::InvalidValue { text, reason: ValueError::Unknown { nearest: Some(name), .. }, .. }
             if strsim::jaro_winkler(text, name) >= MIN_TYPO_SIMILARITY
@@ -53,6 +54,9 @@ impl Lookup {
         };
         match reason {
             ValueError::Unknown { .. } => {
+                // A known name of another kind points to another step. Otherwise, a typo is a wrong
+                // value, and so is a single word if the expression has distinctive words of its
+                // own.
                 let is_other_name = names.all().any(|(_, known)| known.contains(text));
                 !is_other_name && (self.is_typo() || !is_catch_all && !text.contains(' '))
             }

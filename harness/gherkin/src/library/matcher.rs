@@ -91,7 +91,10 @@ pub(super) struct Matcher {
     words: Vec<String>,
     /// A subset of the filter of every matching text.
     pub(super) filter: WordFilter,
+    /// The pattern in which each parameter matches only the values of its type.
     pub(super) strict: LazyPattern,
+    /// The pattern in which most parameters match any text. It finds the step that has an invalid
+    /// value, so that the error can name that value.
     pub(super) lenient: LazyPattern,
     /// The length of the expression, not counting parameters such as `{int}`.
     pub(super) literal_len: usize,
@@ -122,6 +125,8 @@ impl Matcher {
             .iter()
             .map(|parameter| parameter.kind().len() + 2)
             .sum();
+        // `expression` may be an alias. The handler takes its arguments in the order of the main
+        // expression, so map the alias's capture groups to that order.
         let main = if expression == definition.expression {
             declared.clone()
         } else {

@@ -237,6 +237,10 @@ struct Search<'a, W> {
 impl<W> Search<'_, W> {
     /// Returns the values to try for the `nth` parameter of its kind in `step`, counted from 0.
     /// `by_step` says which terms of the query the step covers by itself.
+    ///
+    /// For a name from the manifest, these are the names that fit the query best. For another kind,
+    /// it is the query's own value. If the query has none, a value is *invented*: it comes from the
+    /// current message, the step's example or `SPARE_VALUES`.
     fn values(
         &mut self,
         step: &Step<W>,
@@ -346,6 +350,9 @@ impl<W> Search<'_, W> {
     }
 
     /// Returns the sentences that `expression` of `step` can become.
+    ///
+    /// They are built word by word, with every combination of the parameters' values. In their
+    /// text, a newline precedes each word, so that `inflect` can match the words to the expression.
     fn sentences(&mut self, step: &Step<W>, expression: &str) -> Vec<Choice> {
         let equivalents = self
             .library
@@ -364,6 +371,7 @@ impl<W> Search<'_, W> {
             ..Choice::default()
         }];
         let nothing = vec![0.0; synonyms.len()];
+        // The weight of the step's literal words that the query does not have.
         let mut unasked = 0.0;
         let fixed = expression.split(' ').filter(|word| !word.contains('{'));
         let fixed = self

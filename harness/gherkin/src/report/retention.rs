@@ -150,6 +150,8 @@ fn remove_old(reports: &Path, limit: NonZeroUsize) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns whether `path` has a summary, and a name such as `20250131-142500-a1b2c3`. The name
+/// starts with the date and the time, so sorting by name puts the oldest run first.
 fn is_run(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let parts: Vec<&str> = name.split('-').collect();

@@ -98,6 +98,8 @@ impl ActiveScenarios {
     ) -> Vec<(ScenarioId, ScenarioOutcome)> {
         let now = Instant::now();
         let grace = self.limits.grace;
+        // An interrupt brings the deadlines forward. The first interrupt does so once per scenario,
+        // and lets a teardown finish. The second one (`is_urgent`) applies to every phase.
         for running in self.running.values_mut() {
             if interrupt.is_urgent() {
                 running.deadline = running.deadline.min(now + grace);

@@ -171,6 +171,7 @@ fn match_scenario<W>(
             is_untimed: definition.is_untimed,
         });
     }
+    // The checks of the whole scenario run only if every step has a definition.
     if steps.len() < scenario.steps.len() {
         return (steps, problems);
     }
@@ -262,7 +263,9 @@ fn with_suggestions<W>(
         )
         .1
     };
-    // Another undefined step may be the one that declares or submits the messages.
+    // A suggestion is valid if it has no problem itself and does not increase the scenario's
+    // problems. If another step is undefined too, the suggestion is checked on its own, because
+    // that step may be the one that declares or submits the messages.
     let is_alone = matched.len() + 1 == scenario.steps.len();
     let others = problems_with(None).len();
     let is_valid = |suggestion: &Suggestion| {

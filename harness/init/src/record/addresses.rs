@@ -127,6 +127,9 @@ fn add_port(
     Some(format!("processes.{role}.listens: {port}"))
 }
 
+/// Declares `address`, unless it belongs to a process or a dependency already. It goes to a
+/// dependency of the same protocol that has no address yet, or else to a new dependency. Returns a
+/// description of the addition.
 fn add_address(
     editor: &mut Editor,
     manifest: &Manifest,

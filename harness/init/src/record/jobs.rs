@@ -22,6 +22,7 @@ pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Opti
     let Submit::Request(submit) = &manifest.messages.submit else {
         return None;
     };
+    // Collect the replies to the client's submissions, and the texts of the system's own calls.
     let mut responses: Vec<Vec<Leaf>> = Vec::new();
     let mut later_texts: Vec<String> = Vec::new();
     for run in runs {
@@ -47,6 +48,7 @@ pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Opti
             }
         }
     }
+    // A candidate is a field that every response has, with at least two different values.
     let first = responses.first()?;
     let mut candidates = Vec::new();
     for leaf in first {

@@ -103,6 +103,8 @@ impl LateWork {
         }
     }
 
+    /// Returns the current sign of late work. Returns `None` if stages are being tried and the only
+    /// sign is `Worked`. A worker is a role that consumes a queue or does not listen on a port.
     async fn sign(&self, rehearsal: &Rehearsal) -> Result<Option<Sign>, RehearsalError> {
         let has_delayed_job = count_delayed(rehearsal).await? > self.recurring;
         let calls = rehearsal.recording().0;

@@ -181,6 +181,7 @@ fn redis_queues(runs: &[Vec<&Command>]) -> BTreeMap<String, String> {
     for (run, commands) in runs.iter().enumerate() {
         for command in commands {
             let mut from = keys(command);
+            // A blocking command such as `BLPOP` takes elements in the same way as `LPOP`.
             let name = command.name.trim_start_matches('B');
             let (kind, to) = match name {
                 "LPOP" | "RPOP" | "LMPOP" => ("list", None),

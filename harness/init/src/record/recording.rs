@@ -361,6 +361,14 @@ impl Recording {
         self.editor = editor;
     }
 
+    /// Adds the first of these that is missing, so that the next round can check it:
+    ///
+    /// 1. Presets, queues and consumers.
+    /// 2. A table that serves as a queue.
+    /// 3. Background polls.
+    /// 4. Stages and a terminal state.
+    ///
+    /// Returns `Step::Done` if nothing is missing, or if no addition could make the system pass.
     fn extend(&mut self, manifest: &Manifest, whole_runs: &[ObservedRun]) -> Step {
         // Scenarios wait for polls and stages in real time, so a late call must not become one.
         let timely: Vec<ObservedRun> = whole_runs
@@ -399,6 +407,8 @@ impl Recording {
             }
             let first = !std::mem::replace(&mut self.is_complete, true);
             let has_failure = runs.iter().any(|run| !run.problems.is_empty());
+            // The short timeout of the early rounds may have caused the failure. Now that
+            // `is_complete` is set, the next round gets the full timeout.
             if first && has_failure && self.has_reduced_timeout(manifest) {
                 return Step::Again;
             }
@@ -530,6 +540,7 @@ pub fn record_round(
     Ok((runs.len() == 2).then_some(runs))
 }
 
+/// Runs one rehearsal of a round, and returns its calls and its problems. `number` is 0 or 1.
 async fn record_run(
     environment: &Arc<Environment>,
     run: &RunInfo,
@@ -562,6 +573,8 @@ async fn record_run(
     let directory = run.directory.join(format!("recording-{}", number + 1));
     let mut rehearsal = Rehearsal::start(environment, &plan, &info, directory).await?;
     let mut processes = manifest.processes.values();
+    // Whether a process may be a worker for which no queue or poll shows when it is idle. The
+    // harness then waits until the processes stop using the CPU.
     let is_unknown = processes.any(|process| !process.listens && process.consumes.is_empty())
         && manifest.background.is_empty();
     let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };

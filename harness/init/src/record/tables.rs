@@ -112,6 +112,10 @@ struct Evidence {
 }
 
 /// Returns the queue that the statements in `own` most likely consume.
+///
+/// `own` has the statements of one process, and `all` those of every process. A table qualifies if
+/// this process polls it and changes its rows, and if it gets at least one insert for each message.
+/// The poll's condition then gives the keys `waiting` and `due`.
 fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option<Candidate> {
     let inserts = writes_by_table(all, WriteKind::Insert);
     let changes = writes_by_table(own, WriteKind::Change);
@@ -354,6 +358,9 @@ fn split(condition: &str, operator: &str) -> Vec<String> {
 }
 
 /// Returns the terms that describe a waiting row, and the one that says when it is due.
+///
+/// For example, `state = 'new' and run_at < now()` gives `state = 'new'` and `run_at <= now()`. Any
+/// other term that depends on the time is dropped.
 fn split_condition(condition: &str) -> (Vec<String>, Option<String>) {
     let mut waiting = Vec::new();
     let mut due = None;
@@ -401,7 +408,12 @@ fn any_of(alternatives: &[String]) -> String {
 
 /// Returns the condition for a claimed row, if a worker changes a row once to claim it and once more
 /// to finish it. Otherwise it holds a lock, which the harness sees by itself.
+///
+/// For example, if a waiting row has `state = 'new'`, and the worker sets `state` to `'running'`
+/// and later to `'done'`, the result is `state = 'running'`.
 fn in_flight(waiting: &[String], changes: &[String]) -> Option<String> {
+    // The text of each change up to its first quoted value or parameter. Two different texts mean
+    // that the worker has more than one statement that changes a row.
     let shapes: BTreeSet<&str> = changes
         .iter()
         .filter_map(|change| change.split(['\'', '$']).next())

@@ -25,6 +25,7 @@ pub(super) fn consumers(
     runs: &[ObservedRun],
 ) -> BTreeMap<RoleName, BTreeSet<String>> {
     let mut consumers = redis_consumers(manifest, runs);
+    // A receive action, such as that of SQS, names its queue.
     for recorded in runs.iter().flat_map(|run| &run.calls) {
         let (Some(role), Signature::Action { action, queue }) =
             (ObservedRun::role(recorded), &recorded.normalized.signature)
@@ -50,6 +51,7 @@ pub(super) fn consumers(
             role_queues.insert(format!("{dependency}/{queue}"));
         }
     }
+    // With a preset, a process that gets a delivery consumes all queues of that dependency.
     for recorded in runs.iter().flat_map(|run| &run.calls) {
         let dependency = &recorded.call.dependency;
         let Some(role) = ObservedRun::role(recorded) else {

@@ -60,6 +60,9 @@ impl Fetcher {
         deliver(link, &fetched, response).await
     }
 
+    /// Fetches once, without waiting for new records. Reuses the last empty reply if the request is
+    /// the same and the ledger has no records for it. If the ledger has records that the broker
+    /// does not show yet, retries for up to `MAX_VISIBILITY_DELAY`.
     async fn poll(
         &mut self,
         link: &mut Link,
@@ -115,6 +118,9 @@ fn is_empty(response: &FetchResponse) -> bool {
 }
 
 /// Returns the first message that the request asks for in each partition of a declared queue.
+///
+/// Also records what the request reveals: undeclared subscriptions, the consumer of each partition,
+/// and the messages that this consumer has passed over.
 fn record_positions(link: &Link, request: &FetchRequest) -> Vec<MessageId> {
     let cluster = link.cluster();
     let client = link.client();
@@ -178,6 +184,8 @@ fn fetched_messages(
     Ok(fetched)
 }
 
+/// Sends `response` to the client. Only a fetch that has records in `fetched` counts as a call. If
+/// a fault injects an error, that error replaces the data of every partition.
 async fn deliver(
     link: &mut Link,
     fetched: &[(MessageId, Record)],

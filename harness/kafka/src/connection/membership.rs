@@ -1,4 +1,9 @@
 //! The requests with which a consumer joins its group, stays in it and leaves it.
+//!
+//! Kafka has two group protocols. The *classic* one uses `JoinGroup`, `SyncGroup`, `Heartbeat` and
+//! `LeaveGroup`. The newer one, KIP-848, uses only `ConsumerGroupHeartbeat`. For both, the proxy
+//! records the members and their topics. For the fault `rebalance`, it also changes a heartbeat's
+//! reply so that the member gives up its partitions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -92,7 +97,8 @@ async fn admit(link: &mut Link, member: &Member) -> Result<(), WireError> {
             member.group
         )));
     }
-    // A successor may have to wait for a peer's timeout, and time is not skipped during a start.
+    // A restarted process may have to wait for another member's timeout, and time is not skipped
+    // while a process starts. Announce it as ready before that wait.
     let is_restart = member
         .caller
         .incarnation()
@@ -227,7 +233,7 @@ pub(super) async fn sync(link: &mut Link, request: &SyncGroupRequest) -> Result<
         .exchange_with_peers(request, &request.group_id, &request.member_id)
         .await?;
     let assignment: ConsumerProtocolAssignment = decode_embedded(&response.assignment);
-    // A spare instance never fetches.
+    // A member without partitions never fetches, so announce here that it is ready.
     if response.error_code == 0
         && assignment
             .assigned_partitions

@@ -67,6 +67,8 @@ fn place_batches(cluster: &Cluster, request: &mut ProduceRequest) -> Result<Vec<
     Ok(batches)
 }
 
+/// Handles `Produce`, and adds the records that the broker accepts to the ledger. The reply names
+/// the partitions that the client chose, even if `place_batches` has moved the records.
 pub(super) async fn produce(link: &mut Link, mut request: ProduceRequest) -> Result<(), WireError> {
     let cluster = link.cluster();
     // The ledger needs the offsets even if the client does not.
@@ -130,10 +132,10 @@ pub(super) async fn produce(link: &mut Link, mut request: ProduceRequest) -> Res
         Answer::Real(response) if expects_reply => response,
         Answer::Injected(code) if expects_reply => refuse_produce(&request, code),
         Answer::Real(_) => return Ok(()),
-        // The broker has no other way to tell such a client either.
+        // A client with `acks=0` reads no reply, so a real broker also closes the connection.
         Answer::Injected(_) => return Err(WireError::closed("a request with `acks=0` has failed")),
     };
-    // After an error, these have the broker's own address.
+    // After an error, `node_endpoints` has the broker's own address, and not that of the proxy.
     response.node_endpoints.clear();
     for topic in &mut response.responses {
         for result in &mut topic.partition_responses {
@@ -208,6 +210,8 @@ macro_rules! refusals {
     }};
 }
 
+/// Returns the call for `commits`. Its items are the messages that they would finish. Also records
+/// each topic and group for which the manifest declares no queue.
 fn describe_commits(link: &Link, api: Api, commits: &[Commit]) -> KafkaRequest {
     let cluster = link.cluster();
     let mut state = cluster.state();
@@ -253,7 +257,8 @@ pub(super) async fn commit(
             .touch(&request.group_id, &request.member_id, cluster.time.now());
         reply
     };
-    // Several clients repeat their last commit every few seconds.
+    // A commit that finishes no message is not a call, because several clients repeat their last
+    // commit every few seconds.
     if call.items.is_empty() {
         link.wait_while_hanging().await?;
         let response = link.exchange(request).await?;
@@ -261,6 +266,7 @@ pub(super) async fn commit(
         return link.respond(&response).await;
     }
     let answer = link.write(call, request, apply).await;
+    // Record the attempt before `answer?`, because it counts even if the commit has failed.
     for commit in &commits {
         cluster.state().ledger.attempt(commit, &link.caller());
     }

@@ -189,6 +189,9 @@ pub(super) fn read_manifest<'n>(
     path: &Path,
 ) -> Option<Manifest> {
     let table = read_root(cx, file)?;
+    // Read every section before the first `?`, so that one pass reports all errors. The order
+    // matters for sections that leave something in `cx`. For example, `processes` checks its ports
+    // against the addresses of `dependencies`.
     let name = table.require_text(cx, RootKeys::NAME);
     let build = table.optional(cx, RootKeys::BUILD, read_build);
     let prepare = table.optional(cx, RootKeys::PREPARE, read_prepare);

@@ -194,6 +194,8 @@ impl Manifest {
             let setting = self.settings.get(placeholder.strip_prefix("setting.")?);
             setting.map(|setting| setting.default.clone())
         };
+        // With a dummy host in place of a URL placeholder, the literal rest of the URL can be
+        // searched for secrets.
         let any_url = |placeholder: &str| {
             default(placeholder).or_else(|| {
                 placeholder
@@ -214,6 +216,8 @@ impl Manifest {
         }
     }
 
+    /// Passes a variable to `redactor`, which guesses whether it is a secret. There is no guess if
+    /// the value is distinctive and occurs in the name of a dependency, process, stage or queue.
     fn register_variable(&self, redactor: &Redactor, name: &str, value: &str) {
         // Saved results refer to these names, so a guess must not mask them.
         let dependencies = self.dependencies.keys().map(DependencyName::as_str);
@@ -464,6 +468,8 @@ impl Manifest {
             library.preset.name,
             self.path.display()
         );
+        // The library is right, but its queue can be wrong: the manifest relies on the default
+        // queue, and the calls use only undeclared ones.
         if library.matches(calls) {
             let used = library.queues_in(calls);
             let is_declared = |queue: &String| declared.config.queues().contains(&queue);
@@ -600,6 +606,8 @@ impl Manifest {
         let by_key = dependencies.find_map(|(name, dependency)| {
             Some((name, dependency.config.find_queue(server_name)?))
         });
+        // Otherwise accept `NAME` or `PREFIX-NAME`. The longest name wins, so `run1-big-orders` is
+        // the queue `big-orders` and not `orders`.
         let rest = server_name.strip_suffix(".fifo").unwrap_or(server_name);
         let is_suffix = |name: &str| {
             let prefix = rest.strip_suffix(name.strip_suffix(".fifo").unwrap_or(name));

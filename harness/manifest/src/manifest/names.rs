@@ -87,6 +87,7 @@ pub(super) fn has_build(file: &Node) -> bool {
     }
 }
 
+/// Collects the parts of one dependency that other sections can refer to, without validating it.
 fn dependency_names(node: &Node) -> DependencyNames<'_> {
     let protocol = match child(node, DependencyKeys::ALL, DependencyKeys::PROTOCOL)
         .map(|protocol| &protocol.value)
@@ -95,6 +96,8 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
         _ => None,
     };
     let value = |key| child(node, DependencyKeys::ALL, key).map(|node| &node.value);
+    // The proxies accept TLS if the `tls` key says so. Without that key, they accept it if the
+    // dependency has an `address`, or if its `url` requests TLS. `read_tls` has the same rule.
     let tls = match (value(DependencyKeys::TLS), value(DependencyKeys::URL)) {
         (Some(tls), _) => !matches!(tls, Value::Flag(false, _)),
         _ if value(DependencyKeys::ADDRESS).is_some() => true,
@@ -126,6 +129,8 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
                 continue;
             };
             names.routes.push(on);
+            // The `write` key decides whether a route is an external write. Without that key, every
+            // route is one unless its method is read-only or it has `store: true`.
             let is_read_only = on.split_whitespace().next().is_some_and(http::is_read_only);
             if flag(RouteKeys::WRITE)
                 .unwrap_or(!is_read_only && flag(RouteKeys::STORE) != Some(true))

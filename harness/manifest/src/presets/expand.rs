@@ -25,6 +25,8 @@ type Problem = (Span, Box<ManifestErrorKind>);
 pub(crate) type Libraries = BTreeMap<String, (Library, Span)>;
 
 /// Expands every `uses` key, and every `consumes` key that names only a dependency.
+///
+/// Also raises the default `limits` if a dependency needs long to recover a job.
 pub(crate) fn expand(file: &mut Node, root: &Path) -> Result<Libraries, Vec<Problem>> {
     let mut libraries = Libraries::new();
     let mut problems = Vec::new();
@@ -67,6 +69,9 @@ pub(crate) fn expand(file: &mut Node, root: &Path) -> Result<Libraries, Vec<Prob
 }
 
 /// Adds the queues of the preset that a dependency or one of its queues uses.
+///
+/// `uses` on a queue fills in only that queue. `uses` on the dependency adds all queues of the
+/// preset. Returns the dependency's library, or else that of the first queue with `uses`.
 fn expand_dependency(
     dependency: &mut Node,
     root: &Path,
@@ -87,12 +92,14 @@ fn expand_dependency(
         })
     };
     let mut found = None;
+    // The queues that have no `uses` key of their own.
     let mut plain = Vec::new();
     for (name, queue) in entries(dependency.child_mut("queues")) {
         let Some((uses, span)) = uses(queue) else {
             plain.push(name);
             continue;
         };
+        // `PRESET/PART` selects the preset's additional queue whose name ends with `PART`.
         let part = uses.rsplit_once('/').filter(|_| !is_file(&uses));
         let mut library = library_of(part.map_or(&uses, |(preset, _)| preset), span)?;
         add_one_queue(queue, (&library, &name), part.map(|(_, part)| part), span)?;
@@ -201,6 +208,8 @@ fn consumed_queues(name: &str, dependency: &mut Node) -> Vec<String> {
     queues.map(|(queue, _)| format!("{name}/{queue}")).collect()
 }
 
+/// Replaces the name of a dependency with its queues. For example, `broker` becomes
+/// `[broker/orders, broker/mails]`.
 fn expand_consumes(consumes: &mut Node, queues: &BTreeMap<String, Vec<String>>) {
     let queues_of = |node: &Node| queues.get(node.text()?).filter(|names| !names.is_empty());
     if let Some(queues) = queues_of(consumes) {

@@ -391,6 +391,9 @@ impl Library {
     }
 
     /// Returns the names of the library's queues that these calls use.
+    ///
+    /// The preset gives the form of a queue's Redis key, such as `queue:{queue}`. With that form,
+    /// `BRPOP queue:mail` yields `mail`. For AMQP, the names come from `basic.consume`.
     pub fn queues_in(&self, calls: &[&Signature]) -> Vec<String> {
         const QUEUE_COMMANDS: [&str; 6] = ["POP", "MOVE", "PUSH", "XREAD", "ZRANGE", "EVAL"];
         let main = &self.transport.queues[QUEUE];
@@ -422,6 +425,7 @@ impl Library {
         let names = keys.into_iter();
         let names = names.filter_map(|key| key.strip_prefix(prefix)?.strip_suffix(suffix));
         let names: BTreeSet<&str> = names.filter(|name| is_queue_name(name)).collect();
+        // Leave out a queue that the preset derives from another name that was found.
         let is_secondary = |name: &str| {
             let mut templates = self
                 .transport
@@ -439,6 +443,9 @@ impl Library {
     }
 
     /// Returns the manifest's queues for the library's queue `queue`, starting with the main one.
+    ///
+    /// Each key is `(is_added, name)`. `is_added` is `false` only for the main queue, which
+    /// therefore sorts first. Each value holds the queue's manifest keys.
     fn templates(&self, queue: &str) -> BTreeMap<(bool, String), Map<String, Value>> {
         let templates = self.transport.queues.iter().map(|(name, keys)| {
             let keys = keys.iter();

@@ -89,6 +89,8 @@ impl CallPattern {
         let pattern_words = pattern.split_whitespace();
         let missing = pattern_words.filter(|word| !other.contains(word)).count();
         let start: String = other.chars().take(pattern.chars().count()).collect();
+        // Words of the pattern that the call lacks weigh most. The edit distance to the start of
+        // the call orders the calls that lack equally many.
         missing * 100 + strsim::damerau_levenshtein(&pattern, &start)
     }
 

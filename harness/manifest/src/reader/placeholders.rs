@@ -23,8 +23,9 @@ pub(crate) const RESERVED: &[&str] = &[
 #[derive(Default)]
 pub(crate) struct Placeholders {
     known: Vec<String>,
-    /// Prefixes, such as `database.`, of dependencies with an invalid protocol. Their placeholders
-    /// are all accepted, to avoid follow-up errors.
+    /// Prefixes under which every placeholder is accepted. A dependency with an invalid protocol
+    /// has one, such as `database.`, to avoid follow-up errors. `setup.` is one too, because its
+    /// names are not known until the `setup` command has run.
     open_prefixes: Vec<String>,
     /// Placeholders that are unavailable because a process does not listen on a port. Each is
     /// paired with that process's name, for the error message.
@@ -36,7 +37,8 @@ impl Placeholders {
         Self::default().with(&["root"])
     }
 
-    /// Returns the rest of `name` if it starts with `env.`. Like `root`, it is only for commands.
+    /// Returns `HOME` for the placeholder `env.HOME`. Returns `None` for other placeholders, and if
+    /// `env.` is not available here. It is available wherever `root` is, which is in commands.
     pub(crate) fn env_reference<'t>(&self, name: &'t str) -> Option<&'t str> {
         name.strip_prefix("env.").filter(|_| self.accepts("root"))
     }

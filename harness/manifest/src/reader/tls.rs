@@ -34,6 +34,8 @@ pub(crate) enum TlsRequest {
     Tls,
     /// The client trusts the certificates in the file that the parameter names.
     TrustFile,
+    /// The client needs a direct connection to the server, which a proxy cannot provide. Examples
+    /// are client certificates and channel binding.
     EndToEnd,
 }
 
@@ -68,6 +70,7 @@ pub(crate) fn is_encrypted(url: &str) -> bool {
 
 /// Reports each TLS option in `written` that the proxies cannot support.
 pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, template: &Template) {
+    // First, find URLs such as `https://${mail.host}` whose dependency does not accept TLS.
     for scheme in SCHEMES {
         let option = format!("{scheme}://");
         for rest in written.split(&option).skip(1) {
@@ -85,6 +88,9 @@ pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, templa
             }
         }
     }
+    // Then check parameters such as `sslmode=require`. A parameter applies to a PostgreSQL
+    // dependency that a placeholder in the text names. If the text names none, only `sslmode` is
+    // checked, against any PostgreSQL dependency.
     let referenced: Vec<_> = template
         .placeholders()
         .filter_map(|placeholder| placeholder.split('.').next())
@@ -142,6 +148,7 @@ fn check_support(
     match parse_tls_request(name, value)? {
         TlsRequest::EndToEnd => Some(TlsOptionError::EndToEnd),
         _ if !has_tls => Some(TlsOptionError::NotEnabled(database_name.to_owned())),
+        // The client sees the proxy's certificate, so the file must be `${DEPENDENCY.ca}`.
         TlsRequest::TrustFile if !value.ends_with(".ca}") => {
             Some(TlsOptionError::WrongAuthority(database_name.to_owned()))
         }

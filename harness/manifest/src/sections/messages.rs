@@ -294,6 +294,8 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
         None => Some(IndexMap::from([(PLAIN.to_owned(), plain())])),
         Some(node) => read_kinds(cx, node),
     };
+    // `messages.submit` may be left out only if every kind has its own `submit`. That of the first
+    // kind then takes its place.
     let submit = match (submit?, &kinds) {
         (Some(submit), _) => submit,
         (None, Some(kinds)) if kinds.values().any(|kind| kind.submit.is_none()) => {
@@ -392,6 +394,8 @@ keys! {
 
 const KAFKA_SUBMIT: &str = "a `submit` with a Kafka `queue`";
 
+/// Reads a `submit`. Exactly one of `process`, `queue` and `command` selects the way to submit, and
+/// the keys that belong only to the other ways are rejected.
 fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Submit> {
     let table = Table::read(cx, node, SubmitKeys::ALL, title.to_owned())?;
     let ways = [SubmitKeys::PROCESS, SubmitKeys::QUEUE, SubmitKeys::COMMAND];

@@ -161,6 +161,9 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             Some((name, names))
         });
     let protocol = dependency.as_ref().and_then(|(_, names)| names.protocol);
+    // Exactly one key, such as `statement` or `action`, must give the kind of pattern. If none is
+    // set, the error lists only the keys that the protocol allows. A key of another protocol gets
+    // its own error below.
     let allowed = protocol.map_or(PATTERNS, |protocol| protocol.syntax().patterns);
     let has_pattern = PATTERNS.iter().any(|&key| table.get(key).is_some());
     if let ([only], false) = (allowed, has_pattern) {

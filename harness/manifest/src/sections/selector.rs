@@ -248,6 +248,9 @@ keys! {
 
 /// Reads one entry of a stage's `capture` key. For PostgreSQL, the entry names a column or a bind
 /// parameter. For other protocols, the entry is a selector.
+///
+/// `target` is the kind of call that a selector reads, or `None` for a database call. `has_rows` is
+/// whether the stage provides rows from which a column can be captured.
 pub(crate) fn read_capture<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -278,6 +281,8 @@ pub(crate) fn read_capture<'n>(
     let selectors = SELECTOR_KEYS
         .iter()
         .find_map(|selector| table.get(selector));
+    // A database call (no `target`) takes only `statement` and `bind`. Any other call takes only a
+    // selector. The remaining arms report the keys that are misplaced or missing.
     match (binds, selectors, target) {
         (Some(_), Some(_), _) => {
             table.reject(

@@ -274,6 +274,7 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
     };
     read_each(nodes, |node| {
         let role = text(cx, node, key_path)?;
+        // The operator role needs no entry under `processes` if the manifest has operator commands.
         if role != OPERATOR || cx.names.operator.is_empty() {
             cx.process(node.span, role)?;
         }

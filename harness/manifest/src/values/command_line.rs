@@ -18,6 +18,8 @@ const SHELL_WORDS: &[&str] = &["&&", "||", "|", ";", "&", ">", ">>", "<", "2>", 
 pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineError> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
+    // Whether the current word has a quote or an escape. A quoted `|` is an ordinary argument, but
+    // a plain one is an error, because no shell runs the command.
     let mut quoted = false;
     let mut chars = line.chars();
     let mut finish = |word: &mut Option<String>, quoted: &mut bool| {

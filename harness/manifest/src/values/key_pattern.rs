@@ -103,6 +103,8 @@ fn matches(pieces: &[KeyPiece], key: &str) -> Option<Option<String>> {
             ends.into_iter().find_map(|end| matches(rest, &key[end..]))
         }
         KeyPiece::Id => {
+            // An ID is not empty and ends at the next colon at the latest. Try the longest first.
+            // If the pattern has several IDs, the last one is returned.
             let longest = key.find(':').unwrap_or(key.len());
             let ends = key.char_indices().map(|(at, _)| at).chain([key.len()]);
             let mut ends: Vec<usize> = ends.filter(|at| *at > 0 && *at <= longest).collect();

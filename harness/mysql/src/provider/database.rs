@@ -50,6 +50,10 @@ pub(super) struct Database {
 }
 
 impl Database {
+    /// Sets up the database and takes the snapshot that later states are compared with.
+    ///
+    /// On a shared server, the rehearsal gets a copy of the *template*, which is the database that
+    /// the `prepare` commands set up. On a server of its own, it uses the template itself.
     pub(super) async fn open(
         context: &ServerContext<'_>,
         request: &LeaseRequest<'_>,

@@ -65,6 +65,8 @@ impl Snapshot {
                     .insert([object.kind.clone(), name, object.stable_definition()]);
             }
         }
+        // Read all tables in one transaction. The first outcome belongs to `start transaction`, and
+        // the next ones to the tables, in the order of `names`.
         let outcomes = client.query(&(sql + "commit")).await?;
         snapshot.tables = names
             .into_iter()

@@ -1,4 +1,8 @@
 //! Serves one connection, one command at a time.
+//!
+//! A command that is a call takes this path: `exchange` asks the interceptor, `perform` sends the
+//! command and buffers its response, `forward` asks the interceptor about that response, and
+//! `deliver` writes it to the client. Any other command skips the interceptor.
 
 use std::sync::Arc;
 
@@ -70,7 +74,7 @@ struct Connection {
     sequence: u8,
     /// A command that the server has got, at least in part, but has not answered.
     outstanding: Option<Exchange>,
-    /// The call whose command that is, or during which the server has closed the connection.
+    /// The call of `outstanding`, or the call during which the server has closed the connection.
     last_call: Option<Arc<Call>>,
 }
 
@@ -185,6 +189,8 @@ impl Connection {
             RequestAction::Disconnect(mode) => return Err(End::Fault(mode)),
             RequestAction::Respond(reply) => {
                 self.session.withhold(&exchange);
+                // The server already has the values that the client sent ahead for this execution.
+                // Reset the statement, or they would be used in the next one.
                 if let Some((id, true)) = exchange.executed {
                     let reset = self
                         .session
@@ -259,6 +265,7 @@ impl Connection {
         self.perform_silently(exchange).await
     }
 
+    /// Like `perform`, for a command of the proxy. The client does not get the response.
     async fn perform_silently(&mut self, exchange: Exchange) -> Result<(), End> {
         let kept = self.output.split();
         let performed = self.perform(exchange, None).await;
@@ -344,6 +351,7 @@ impl Connection {
         {
             report_denial(&self.context.proxy, error);
         }
+        // An error has no status flags, so a ping must show whether the transaction is still open.
         let mut status = None;
         if exchange.response.error.is_some() && !self.session.commits_by_itself() {
             status = self.ask(command::PING).await;
@@ -414,7 +422,8 @@ impl Connection {
         let interceptor = Arc::clone(&self.context.proxy.interceptor);
         let last_call = self.last_call.clone();
         if self.outstanding.is_none() {
-            // The server closes its socket before it rolls back, so that alone would end the wait too early.
+            // The server closes its socket before it rolls back, so a closed socket does not prove
+            // that the locks are free. A reset rolls back before it is answered.
             self.ask(command::RESET_CONNECTION).await;
             drop(
                 self.server

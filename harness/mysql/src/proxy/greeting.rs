@@ -130,11 +130,13 @@ pub(super) async fn log_both_in(
     authority: Option<&Authority>,
     shared: &Shared,
 ) -> io::Result<Session> {
+    // Pass on the server's greeting, with only the capabilities that the proxy supports.
     let (mut greeting, _) = packet::read(server).await?;
     let challenge = Challenge::of(&greeting)?;
     let offered =
         offer(&mut greeting, authority.is_some()).ok_or(Malformed("the greeting is too short"))?;
     client.stream.write(&packet::encode(0, &greeting)).await?;
+    // Read the client's login. If it used another plugin, ask it to switch to that of the greeting.
     let (payload, mut sequence) = read_login(client, context, authority).await?;
     let mut hello = Hello::parse(&payload, offered).ok_or(Malformed(
         "the login is incomplete, or older than MySQL 4.1",
@@ -148,6 +150,7 @@ pub(super) async fn log_both_in(
             .await?;
         (hello.scramble, sequence) = packet::read(client).await?;
     }
+    // Check the client's user and password. The *scramble* is a hash of the password and the nonce.
     let own = &shared.login;
     let accepts_any_login = context.accepts_any_login(&client.stream).await;
     if !accepts_any_login
@@ -176,6 +179,7 @@ pub(super) async fn log_both_in(
         replies = packet::encode(sequence, SCRAMBLE_ACCEPTED);
         sequence = sequence.wrapping_add(1);
     }
+    // Log in to the server, and give the client the server's OK or error.
     let result = log_in(
         server,
         challenge,

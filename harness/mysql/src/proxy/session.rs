@@ -45,8 +45,11 @@ const EXECUTE_HEADER_LEN: usize = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Class {
     Plain,
+    /// `SET` or `USE`, which only configures the session.
     Setting,
+    /// Commits the open transaction before it runs. See `COMMITTING_VERBS`.
     Committing,
+    /// Runs other statements, which the proxy does not see.
     Opaque,
 }
 
@@ -223,6 +226,9 @@ impl Session {
     }
 
     /// Returns the call that `exchange` is, if it is one.
+    ///
+    /// A command is not a call if it only prepares a statement, has no statement, or only changes
+    /// settings without committing.
     pub(super) fn request(&mut self, exchange: &Exchange) -> Option<SqlRequest> {
         let commits = |(execution, class): &(Execution, Class)| match (&execution.kind, class) {
             (StatementKind::Commit { .. }, _) | (_, Class::Committing) => true,
@@ -285,6 +291,7 @@ impl Session {
             );
         }
         let has_other_engines = self.has_other_engines.load(Ordering::Relaxed);
+        // These are the cases in the last row of the table at the top of this file.
         let is_uncertain = |(execution, class): &(Execution, Class)| {
             *class == Class::Opaque
                 || (has_other_engines || steps.len() > 1)
@@ -300,6 +307,7 @@ impl Session {
             error: response.error,
         };
         let mut returned = ReturnedValues::default();
+        // Pair each result with its statement. Statements without a result have failed or not run.
         let mut steps = steps.into_iter().peekable();
         for outcome in response.outcomes {
             let rows = read_rows(&outcome, payload[0] == command::EXECUTE);
@@ -377,7 +385,8 @@ impl Session {
         let count = outcome.count;
         let is_upsert = verb == "replace" || verb == "insert" && has_word(statement, "duplicate");
         let tag = match &*verb {
-            // A replaced row counts twice, and with `FOUND_ROWS` an unchanged one counts once.
+            // The tag has no count if that is not the number of changed rows. A replaced row counts
+            // twice, and with `FOUND_ROWS` an unchanged one counts once.
             _ if is_upsert && (count > 1 || count == 1 && self.counts_found_rows) => {
                 "INSERT".to_owned()
             }
@@ -420,6 +429,8 @@ impl Prepared {
         if self.parameters == 0 {
             return Some(Vec::new());
         }
+        // The header is followed by a bitmap of the null parameters, and then by a byte that is 1
+        // if the types follow. `flag` is the position of that byte.
         let flag = EXECUTE_HEADER_LEN + self.parameters.div_ceil(8);
         if std::mem::take(&mut self.has_unsent_types) && *payload.get(flag)? == 0 {
             payload.splice(

@@ -83,6 +83,9 @@ impl Search {
 
     /// Finds or downloads an installation. This blocks the thread.
     ///
+    /// If `explicit` or `pg_bin` is set, nothing else is tried. Otherwise the order is `PATH`,
+    /// system packages, the cache and a download.
+    ///
     /// # Errors
     /// Fails if the configured installation is unusable, or if none can be found or downloaded.
     pub fn find(&self, progress: &dyn Fn(&str)) -> Result<Installation, DatabaseError> {

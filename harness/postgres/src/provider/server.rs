@@ -139,6 +139,7 @@ impl PostgresServer {
             variables,
         };
         let (port, child) = launcher.start(port).await?;
+        // All copies of a template start with the same password, so give this server its own.
         if launcher.password == template_password
             && let Err(error) = launcher.replace_password(port).await
         {
@@ -226,6 +227,7 @@ impl PostgresServer {
     /// Fails if the data cannot be copied or the server does not start again.
     pub async fn save_data(&self) -> Result<PathBuf, DatabaseError> {
         self.shut_down(Signal::SIGINT, START_TIMEOUT).await;
+        // Hold the port during the copy, so that no other socket takes it before the restart.
         let reserved_port = TcpListener::bind(self.address());
         let directory = create_server_directory(&default_base(), None, &self.launcher.registry)?;
         let saved = directory.join("data");

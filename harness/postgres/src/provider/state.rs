@@ -54,6 +54,7 @@ const NEVER_VACUUMED_SQL: &str = "select current_setting('autovacuum') = 'off' \
     and pg_stat_get_bgwriter_stat_reset_time()::text is not distinct from $2 \
     and (select stats_reset is null from pg_stat_database where datname = current_database())";
 
+/// Selects one row for each `Relation`. The columns are in the order of that type's fields.
 const RELATIONS_SQL: &str = "select c.oid::int8, c.relfilenode::int8, c.relpersistence = 'u', \
     format('%I.%I', n.nspname, c.relname), \
     case rn.nspname when 'public' then '' else rn.nspname || '.' end || r.relname, \
@@ -369,14 +370,18 @@ impl Session {
         Ok(changed.chain(prepared_pages..relation.pages).collect())
     }
 
+    /// Returns the stores that show how the database differs from `baseline`: its tables, its
+    /// counters since `start`, and its catalog.
     async fn snapshot(
         &mut self,
         baseline: &Baseline,
         start: &Counters,
     ) -> sqlx::Result<Vec<Store>> {
+        // First, read the pages that may have changed, all in one transaction.
         let begin = "begin isolation level repeatable read read only";
         self.connection.execute(begin).await?;
         let relations = Relation::list(&mut self.connection).await?;
+        // The template's relations that remain here were dropped or have a new layout.
         let mut unmatched: BTreeMap<i64, _> = (baseline.relations.iter())
             .map(|prepared| (prepared.relation.oid, prepared))
             .collect();
@@ -411,6 +416,7 @@ impl Session {
         let counters = Counters::read(&mut self.connection).await?;
         let counter_stores = counters.stores(start, &rows);
 
+        // Then read the same pages from the template, and all pages of its unmatched relations.
         originals.extend(
             (unmatched.into_values()).map(|prepared| (prepared, prepared.relation.all_pages())),
         );
@@ -447,6 +453,8 @@ impl<'a> Table<'a> {
         self.root = self.root.or(relation.is_root.then_some(relation));
     }
 
+    /// Cancels each row against one equal original. The remaining rows are new or changed, and the
+    /// remaining originals were removed or changed.
     fn into_store(mut self, name: &str) -> Store {
         self.rows.sort_by_key(|row| row.written);
         let mut unmatched: HashMap<&str, usize> = HashMap::new();

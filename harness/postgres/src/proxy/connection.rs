@@ -1,5 +1,8 @@
 //! Serves one proxied PostgreSQL connection, one round trip at a time.
 //!
+//! A *segment* is the client's messages up to one that ends a request, such as `Sync` or `Flush`. A
+//! *round trip* is a segment and the server's reply to it.
+//!
 //! A *gate* is a switch that can block all writes to the server. The harness closes the gate just
 //! before it kills the client, so that nothing more from that client reaches the server.
 //!
@@ -792,6 +795,8 @@ impl PgConnection {
             | CloseReason::Closing
             | CloseReason::Discarded(CloseMode::Reset) => {}
         }
+        // `Some` means that the client's socket stays open and is drained below. With `None`, it is
+        // closed at once.
         let client = match end {
             CloseReason::Discarded(CloseMode::Reset) => {
                 let _ = self.client.stream.reset_on_close();
@@ -827,6 +832,8 @@ impl PgConnection {
             .as_ref()
             .and_then(|late| late.call.clone())
             .or(broken_call);
+        // Read until the server closes its side. If the reply to the abandoned call arrives first,
+        // report it to the interceptor as undeliverable.
         let mut decision = futures::future::pending().boxed();
         let mut is_deciding = true;
         loop {

@@ -104,6 +104,9 @@ impl CopyIn {
             let Some((tag, length)) = frame::header(rest, frame::is_client_tag)? else {
                 break;
             };
+            // The tags are `d` (`CopyData`), `c` (`CopyDone`), `f` (`CopyFail`), `H` (`Flush`), `S`
+            // (`Sync`) and `X` (`Terminate`). Only `CopyData` is forwarded before it is complete.
+            // The last three belong to a `COPY` only while it is in progress.
             match (tag, self.expected) {
                 (b'd', _) => {
                     self.frame_remaining = length - HEADER_LEN;
@@ -139,7 +142,9 @@ impl CopyIn {
             return Expected::Nothing;
         };
         match (tag, self.expected) {
+            // The rows have ended. The extended protocol still needs a `Sync`.
             (b'c' | b'f', _) if end != SegmentEnd::Query => Expected::Sync,
+            // The server ignores `Sync` for as long as it accepts rows.
             (b'S', Expected::Rows) if !failed => Expected::Rows,
             // A client may repeat `Flush`.
             (b'H', expected) if expected != Expected::Sync || end != SegmentEnd::Flush => expected,

@@ -136,6 +136,10 @@ impl RowReader {
     }
 
     /// Finds the end of the line that starts at `from`, resuming where the previous scan stopped.
+    ///
+    /// Returns the position after the newline. `quotes` holds the quote and escape characters of
+    /// CSV, and is `None` for the text format, in which a backslash escapes the next byte. If an
+    /// escape is the last byte so far, the scan stops before it.
     fn line(&mut self, from: usize, quotes: Option<(char, char)>) -> Option<usize> {
         let mut at = from + std::mem::take(&mut self.scanned);
         while let Some(byte) = self.pending.get(at) {
@@ -162,6 +166,9 @@ impl RowReader {
         None
     }
 
+    /// Parses the header or the next row of the binary format. The header is `SIGNATURE`, 4 bytes
+    /// of flags, and an extension with a 4-byte length. A row is a 2-byte count of fields, and each
+    /// field has a 4-byte length. A negative count ends the data, and a negative length is `NULL`.
     fn binary(&mut self, from: usize) -> Next {
         let mut fields = Fields(&self.pending[from..]);
         let length = fields.0.len();

@@ -127,12 +127,16 @@ pub(super) async fn serve(
             return format!("cannot connect to the dependency: {error}");
         }
     };
+    // If the client may use any login, the proxy replaces its user and database with the
+    // rehearsal's own.
     let is_open = context.accepts_any_login(&client.stream).await;
     let login = shared.login.as_ref().filter(|_| is_open);
     let startup = match (login, &shared.database) {
         (Some(login), Some(database)) => with_login(&startup, &login.user, database),
         _ => startup,
     };
+    // On an external server, refuse a login that is not the rehearsal's own. The parameters start
+    // at byte 8, after the packet's length and protocol version.
     let confined = shared.login.as_ref().filter(|login| login.is_confined);
     if let (Some(own), Some(database)) = (confined, &shared.database)
         && let Some(reason) = confinement::foreign_login(&startup[8..], &own.user, database)

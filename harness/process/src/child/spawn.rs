@@ -107,6 +107,8 @@ impl Launch {
             .thread_set_mask()
             .expect("the previous signal mask is valid");
         let pid = spawned?;
+        // Close our copy of the writing end first, or the read below would never see the pipe
+        // close.
         drop(failure_writer);
         // If the child fails, it writes the error number to the pipe. If `exec` succeeds, the pipe
         // is closed and the read fails.

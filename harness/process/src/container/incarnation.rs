@@ -137,6 +137,8 @@ async fn launch(
         let request = image.with_entrypoint(&program).with_cmd(arguments);
         return start(request).await.map_err(engine_error);
     };
+    // The process may connect only to its `routes`, so the container starts with the launcher.
+    // `release` lets the launcher run the program once it is contained.
     routes.record_container(pause.address());
     let channel = Channel::open(engine, container_name).map_err(uncontained)?;
     let command = std::iter::once(program.clone()).chain(arguments);

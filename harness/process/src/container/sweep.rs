@@ -2,9 +2,8 @@
 //! calling thread.
 //!
 //! A label alone does not prove that a run created a resource, because containers inherit the
-//! `rehearsal-` and the run ID. The run must also have a *record*: an on-disk list of its
-//! resources.
-//! disk of resources to clean up.
+//! labels of their image. The resource's name must also start with `rehearsal-` and the run ID. The
+//! run must also have a *record*: an on-disk list of its resources.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;

@@ -184,6 +184,8 @@ impl<D: Dialect> Connection<D> {
         Some(request)
     }
 
+    /// Handles one call: asks the interceptor, applies its decision, and answers the client. `rest`
+    /// decodes the unread part of a streamed request body. `Break` ends the connection.
     async fn exchange(
         &self,
         call: Arc<Call>,
@@ -306,6 +308,7 @@ impl<D: Dialect> Connection<D> {
                 .on_event(ProxyEvent::Abandoned(&call, side));
         }
         let is_head = request.method == "HEAD";
+        // Stop here if the client has gone, or if the gate has cut the request short.
         if client_closed || (self.gate().is_closed() && extent != Extent::Full) {
             // The dependency may have acted on the call, so the history needs its reply even though
             // the client will not get it.
@@ -390,6 +393,7 @@ impl<D: Dialect> Connection<D> {
         }
     }
 
+    /// Reports the dependency's reply to the interceptor, and then sends, replaces or drops it.
     async fn deliver(
         &self,
         call: Arc<Call>,

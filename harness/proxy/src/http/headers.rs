@@ -26,6 +26,8 @@ const HOP_BY_HOP: [&str; 10] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers {
     text: Vec<u8>,
+    /// The positions in `text` of each header's name and value. A removed header stays in `text`,
+    /// and only loses its entry here.
     ranges: Vec<(Range<usize>, Range<usize>)>,
     /// A Bloom filter of the header names. Most lookups are for a header that is absent, and the
     /// filter makes those lookups fast.

@@ -126,8 +126,9 @@ impl ProxyContext {
         let Err(error) = &accepted else {
             return accepted;
         };
-        // Java and Node close the connection without an alert if they distrust the certificate. A client
-        // that has accepted it before may only have lost interest.
+        // Always report a TLS error. Also report a plain disconnect, because Java and Node close the
+        // connection without an alert if they distrust the certificate. A disconnect is harmless if
+        // the role has accepted the certificate before, or if the process has exited.
         if is_tls_error(error) || !has_trusted && !self.interceptor.confirm_exit(&self.caller).await
         {
             let name = &self.dependency;

@@ -141,6 +141,8 @@ impl RedisConnection {
         self.context.proxy.interceptor.as_ref()
     }
 
+    /// Serves the connection until it ends. Each round handles the client's buffered commands as
+    /// `Session::classify` decides, delivers the server's pushes, and then waits for more data.
     async fn run(&mut self) -> Result<std::convert::Infallible, CloseReason> {
         self.log_in().await?;
         loop {
@@ -276,6 +278,7 @@ impl RedisConnection {
             .confinement
             .as_ref()
             .map(|confinement| &confinement.login);
+        // `user` is the index of the user name in `args`. The password follows it.
         let user = match args[..] {
             [b"AUTH", ..] if let Some(login) = confined => {
                 return Some(encode_command(&login.auth_command()?));
@@ -302,6 +305,8 @@ impl RedisConnection {
         Some(encode_command(&args))
     }
 
+    /// Handles a command, or the `EXEC` of a transaction, as a call. The interceptor decides before
+    /// the request is forwarded, and again before the reply is delivered.
     async fn call(
         &mut self,
         request_bytes: &Bytes,
@@ -362,6 +367,7 @@ impl RedisConnection {
         self.script = None;
         decision.await;
         if transaction {
+            // The first `EXEC` has ended the transaction, so queue it again for the second.
             let (commands, reply_count) = self.session.replay_transaction();
             self.forward(&commands).await?;
             for _ in 0..reply_count {
@@ -377,6 +383,8 @@ impl RedisConnection {
         self.read_reply().await.map(|_| ())
     }
 
+    /// Reports a reply to the interceptor and waits for its decision. Fails if the client
+    /// disconnects or the proxy closes first.
     async fn hold_after(
         &mut self,
         call: &Arc<Call>,
@@ -586,6 +594,8 @@ impl RedisConnection {
             interceptor.on_event(ProxyEvent::Abandoned(call, Side::After));
         }
         upstream.shutdown().await;
+        // Read until the server closes its side. The abandoned call in `late` can still take
+        // effect, so report its reply to the interceptor as undeliverable.
         let mut decision = futures::future::pending().boxed();
         let mut is_deciding = true;
         loop {

@@ -383,6 +383,9 @@ fn receive_requests(
 }
 
 /// Returns `true` if a request receives from the queue with this server-side name.
+///
+/// The name is a key, or `STREAM/GROUP` for a consumer group. `ZRANGE` and scripts count as well,
+/// because a library can poll with them.
 pub(crate) fn receives_from(name: &str, request: &RedisRequest) -> bool {
     request.commands.iter().any(|command| {
         let keys = command.keys().into_iter();

@@ -170,7 +170,8 @@ fn bytes(value: &RespValue) -> &[u8] {
 }
 
 fn string(value: &RespValue) -> Value {
-    // Reading a HyperLogLog updates the count that its header caches.
+    // A HyperLogLog's 16-byte header caches its count, and even a read updates that count. Leave
+    // the header out, so that a read does not look like a change.
     match bytes(value) {
         [b'H', b'Y', b'L', b'L', _, 0, 0, 0, rest @ ..] if rest.len() > 8 => {
             text(&rest[8..]).into()

@@ -119,6 +119,8 @@ impl ExploreOptions {
                 .map(|name| name.as_str().into())
                 .collect(),
             messages: self.messages,
+            // Only the ID of a pair contains `-`. If `point` selects a single fault, skip the
+            // pairs.
             pairs: self
                 .pairs
                 .filter(|_| point.as_ref().is_none_or(|id| id.contains('-'))),
@@ -218,6 +220,8 @@ impl Exploration {
             },
             gate: None,
         });
+        // Save the results, and build the summary: `text` describes the tests, and `lines` has the
+        // notes and problems that follow it.
         let sql = SqlDetail::Short;
         let mut text = String::new();
         if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
@@ -232,6 +236,7 @@ impl Exploration {
             lines.push(sql.format_text(&problem.message));
             lines.extend(problem.help.iter().map(|help| format!("help: {help}")));
         }
+        // Write the reports. Their results also decide the exit code.
         let manifest = &suite.manifest().path;
         let tests = summary.as_ref().map(|summary| (summary, None));
         let results = to_results(&run, manifest, tests, evidence, started.elapsed());

@@ -1,4 +1,6 @@
 //! Assertions on the number and rate of calls that a process made.
+//!
+//! This module also finds the dependencies whose call attempts a step or a total counts.
 
 use std::sync::Arc;
 
@@ -33,6 +35,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
                        expected: Count,
                        CallText(call): CallText| {
                     let (pattern, timestamps) = matching_calls(world, &process, &call).await?;
+                    // A range such as `at most 5` would also pass with a mistyped pattern.
                     if timestamps.is_empty() && expected.contains(0) && !expected.is_exactly(0) {
                         return no_matching_call(world, &process, &pattern).await;
                     }
@@ -81,7 +84,11 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
-/// Returns the target dependencies if this step counts call attempts, including failed ones.
+/// Returns the dependencies whose call attempts, including failed ones, a step counts. The harness
+/// uses them to check that those attempts are recorded.
+///
+/// `expression` is the text of the step's definition, with its placeholders. A step counts attempts
+/// directly, or through a stage or a total (see `attempted_dependencies`).
 pub(super) fn counted_dependencies(
     manifest: &Manifest,
     expression: &str,
@@ -89,6 +96,8 @@ pub(super) fn counted_dependencies(
     table: Option<&Table>,
 ) -> Vec<DependencyName> {
     let total_stages = |name: &str| stages_of_total(manifest, name);
+    // Finds the argument for a placeholder such as `{stage}` by counting the placeholders before
+    // it.
     let argument = |parameter: &str| {
         let (before, _) = expression.split_once(parameter)?;
         Some(arguments.get::<String>(before.matches('{').count()))
@@ -132,6 +141,8 @@ fn stages_of_total(manifest: &Manifest, name: &str) -> Vec<StageName> {
     observed.map_or_else(Vec::new, |observed| observed.add.clone())
 }
 
+/// Returns the dependencies of the stages that are reached before a call. Such a stage counts
+/// attempts, because it is reached whether or not the call succeeds.
 fn attempted_dependencies(manifest: &Manifest, stages: &[StageName]) -> Vec<DependencyName> {
     let dependency_of = |stage: &StageName| match &manifest.stages.get(stage)?.trigger {
         StageTrigger::Call {
@@ -153,6 +164,8 @@ fn parse_pattern(manifest: &Manifest, text: &str) -> Result<CallPattern, StepErr
     call_pattern::parse_pattern(manifest, &text)
 }
 
+/// Waits until the system is idle, and returns the parsed pattern and the times of the matching
+/// calls in microseconds. Fails with a suggestion if no call matches but a similar one was made.
 async fn matching_calls(
     world: &mut ScenarioWorld,
     process: &ProcessRef,

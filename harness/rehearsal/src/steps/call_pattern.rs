@@ -1,4 +1,6 @@
 //! Reads and checks the call patterns that a step can have in place of a stage.
+//!
+//! Such a pattern is stored as a `StageName` that keeps its quotes, such as `"update parcels"`.
 
 use rehearsal_core::ids::StageName;
 use rehearsal_engine::fault::Effect;
@@ -23,7 +25,8 @@ pub(super) fn watched_stages(
     arguments: &Arguments,
     table: Option<&Table>,
 ) -> Vec<StageName> {
-    // A fault in a process matches its calls by itself.
+    // A step with `{side}` injects a fault in a process. That fault matches calls itself, so it
+    // needs no recorded hits.
     if expression.contains("{side}") {
         return Vec::new();
     }
@@ -31,6 +34,7 @@ pub(super) fn watched_stages(
         Value::Name(name) => Some(StageName::new(name.as_str())),
         _ => None,
     });
+    // In the table of an outage, the rows `from` and `until` can start with a pattern too.
     let rows = table.and_then(Table::pairs).unwrap_or_default().into_iter();
     let triggers = rows.filter(|(key, _)| matches!(*key, "from" | "until"));
     let names = names.chain(triggers.filter_map(|(_, trigger)| leading_pattern(trigger)));
@@ -106,7 +110,8 @@ fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> StepResult {
         });
     }
     let known: Vec<String> = manifest.queues().map(|(_, name)| name.clone()).collect();
-    // Any bucket can be created at run time.
+    // For an object store, `queue` is a bucket. It is not checked, because any bucket can be
+    // created at run time.
     match queue.filter(|queue| !protocol.has_objects() && !known.iter().any(|name| name == queue)) {
         Some(queue) => Err(StepError::invalid(format!(
             "unknown queue `{queue}`; the manifest defines: {}",

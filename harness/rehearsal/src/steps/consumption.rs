@@ -255,6 +255,8 @@ fn first_and_last(world: &ScenarioWorld, stage: &StageName) -> Result<(u64, u64)
     both.ok_or_else(|| StepError::failed(format!("{stage} was never reached")))
 }
 
+/// Checks the peak between the history entries with the sequence numbers `from` and `to`, both
+/// excluded. `when` describes that period for the error message, such as `" before packed"`.
 async fn check_peak_in_flight(
     world: &mut ScenarioWorld,
     role: &RoleName,

@@ -100,6 +100,8 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
 }
 
 /// Checks that each exploration is followed by an assertion on it, and the other way round.
+///
+/// Also rejects all other steps in a scenario that has an exploration.
 pub(super) fn check(steps: &[(&str, &Arguments)]) -> Vec<ScenarioIssue> {
     let is = |index: Option<usize>, expressions: [&str; 2]| {
         index
@@ -284,6 +286,8 @@ fn check_compared(explored: &Exploration, state: &str) -> StepResult {
     )))
 }
 
+/// Fails if a finding has damage that `is_meant` selects. Without one, the step passes only if no
+/// test had an error or was inconclusive, and at least one test reached its crash point.
 fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool) -> StepResult {
     let all = findings(&explored.plan, &explored.outcomes);
     let meant = all

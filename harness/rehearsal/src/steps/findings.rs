@@ -51,7 +51,8 @@ pub(super) fn collect_evidence(result: &CheckResult, outcome: &ScenarioOutcome) 
     let errors = errors.map(|error| to_evidence(Exit::HarnessError, error));
     evidence.splice(0..0, errors);
     // Report inconclusive findings, such as an unconfirmed fault, only if all steps passed. If the
-    // scenario stopped early, such findings are expected. `excuse` picks those that matter then.
+    // scenario stopped early, such findings are expected. In that case, `Failure::excuses` picks
+    // those that can explain the failure.
     if result.verdict == Verdict::Inconclusive && outcome.verdict == Exit::Passed {
         evidence.extend(
             result
@@ -72,7 +73,8 @@ pub(super) fn to_evidence(verdict: Exit, finding: &Finding) -> Evidence {
         .with_entries(finding.evidence.clone())
 }
 
-/// Returns the checker's warnings.
+/// Returns the checker's warnings, followed by the warnings in `network`, which are reported as
+/// refused connections.
 pub(super) fn collect_warnings(result: &CheckResult, network: Vec<String>) -> Vec<Warning> {
     let network = network.into_iter().map(|message| Warning {
         rule: rehearsal_checker::check::FindingKind::RefusedConnection

@@ -228,6 +228,11 @@ fn check_has_label(manifest: &Manifest, state: &str, label: &str) -> StepResult 
     }
 }
 
+/// Checks that a dead-letter queue holds each message.
+///
+/// No call shows a move to a dead-letter queue, so the check is indirect. A message must be a dead
+/// letter if it was sent and not deleted, the dead-letter queues are not empty, and all other
+/// queues are empty.
 async fn check_dead_letters(world: &mut ScenarioWorld, messages: Messages) -> StepResult {
     world.check_submitted(&messages).await?;
     check_observable(world, DEAD_LETTERS)?;
@@ -245,7 +250,6 @@ async fn check_dead_letters(world: &mut ScenarioWorld, messages: Messages) -> St
     });
     match absent {
         Some(message) => Err(failure(world, message, "is not in a dead-letter queue")),
-        // No call shows a move to a dead-letter queue, so only the counts tell where a message is.
         None if snapshot.total(LEFT_IN_QUEUE, None) > 0 => Err(StepError::inconclusive(
             "cannot tell which messages are dead letters, because other queues hold messages too",
         )),

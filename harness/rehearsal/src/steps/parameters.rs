@@ -27,6 +27,8 @@ const CALL: &str = r#"(?:"[^"]*"|'[^']*'|[A-Z][A-Za-z]+(?: of [A-Za-z0-9_-]+)?)"
 static COUNT_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(COUNT));
 static CALL_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(CALL));
 
+/// Returns the parameter types, and the names that each placeholder accepts, such as the stages of
+/// the manifest for `{stage}`. Names also get descriptions and search words.
 pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
     let built_in = built_in_totals::ALL.iter().map(ToString::to_string);
     let stages = manifest

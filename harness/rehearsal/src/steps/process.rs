@@ -154,6 +154,7 @@ async fn check_crash_count(
             && instance.is_none_or(|instance| instance == incarnation.instance)
             && match cause {
                 ExitCause::Expected | ExitCause::Unexpected => true,
+                // A fault or a step caused the exit. A graceful exit has no signal.
                 ExitCause::Requested => signal.is_some(),
                 ExitCause::Shutdown => false,
             })

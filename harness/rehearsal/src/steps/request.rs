@@ -134,7 +134,8 @@ async fn check_count(
     for message in &messages {
         let name = format!("requests to the {service} for {message}");
         let requests = history.read(|entries| Requests::count(entries, &service, message));
-        // A long history drops routine calls from memory.
+        // A long history drops routine calls from memory, but `total` comes from a tally that still
+        // includes them. If the numbers differ, the count for this message may be too low.
         if requests.total < total {
             let reason = format!("cannot count the {name}: the history is too long");
             return Err(StepError::inconclusive(reason));
@@ -214,7 +215,8 @@ impl Requests {
                 _ => {}
             }
         }
-        // If the job ID becomes known after a request, only the stub's entry gets the message.
+        // If the job ID becomes known after a request, the `Called` entry lacks the message, and
+        // only the stub's `Performed` entry has it. Use the higher of the two counts.
         requests.own = requests.own.max(performed);
         requests
     }

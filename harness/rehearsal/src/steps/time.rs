@@ -107,7 +107,9 @@ impl Bound {
 /// The time from a message's latest visit to the earlier stage until it reached the later stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Gap {
+    /// The sequence number of the history entry for the earlier stage.
     from: u64,
+    /// The sequence number of the history entry for the later stage.
     to: u64,
     length: Duration,
 }
@@ -136,6 +138,8 @@ impl Intervals {
             else {
                 continue;
             };
+            // Measure before updating `earlier`. If both stages are the same, the gap is then the
+            // time between two consecutive hits.
             if stage == later
                 && let Some(intervals) = all.get_mut(hit_message)
                 && let Some((from, at)) = intervals.earlier
@@ -161,6 +165,8 @@ impl Intervals {
         earlier: &StageName,
         bound: Bound,
     ) -> StepResult {
+        // A later stage that never followed has missed an upper limit. With a lower limit, or
+        // without the earlier stage, there is nothing to measure.
         if self.gaps.is_empty() {
             return Err(match self.earlier {
                 Some((at, _)) if bound.at_most => StepError::failed(format!(

@@ -350,6 +350,9 @@ fn total_evidence(world: &ScenarioWorld, totals: &[String]) -> Vec<u64> {
     each.flatten().collect()
 }
 
+/// Returns the sequence numbers of the stage hits and external requests that count toward `total`.
+/// If `subject` is given, only those of that message count. Without a `subject` and without any
+/// hits or requests, returns the entry that last recorded the value of the total.
 fn evidence_for(world: &ScenarioWorld, total: &str, subject: Option<&MessageName>) -> Vec<u64> {
     let manifest = Arc::clone(world.manifest());
     let observed = manifest

@@ -153,7 +153,11 @@ pub(super) async fn pass(world: &mut ScenarioWorld, duration: Duration, skips: b
     within(world, duration, skips, never).await
 }
 
-/// Waits until `event` happens or `duration` of the system's time has passed.
+/// Waits until `event` happens or `duration` of the system's time has passed. Both return `Ok`, so
+/// the caller must check whether the event happened.
+///
+/// If `skips` is set, the time is skipped instead of waited for, and the step is inconclusive if
+/// that is not possible. A crash loop ends the wait with an error.
 async fn within(
     world: &mut ScenarioWorld,
     duration: Duration,
@@ -226,7 +230,8 @@ pub(crate) async fn wait_for_stage(
     Ok(())
 }
 
-/// Waits until `count` returns at least `minimum`. An exact number could pass between two polls.
+/// Waits until `count` returns at least `minimum`. It does not wait for an exact number, because
+/// the count could go past that number between two polls.
 pub(super) async fn wait_for_count(
     world: &mut ScenarioWorld,
     name: &str,

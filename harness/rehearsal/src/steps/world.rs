@@ -184,6 +184,10 @@ impl ScenarioWorld {
     }
 
     /// Returns the loose ends that can explain why a step or the final wait has failed.
+    ///
+    /// A *loose end* is something that the scenario left undone: a fault that never fired, an
+    /// outage that never ended, or a process that was never resumed. If one can explain the
+    /// failure, the scenario is inconclusive instead of failed.
     fn excuses(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> LooseEnds {
         let Some(cause) = outcome
             .cause()
@@ -194,6 +198,8 @@ impl ScenarioWorld {
         let later = cause
             .step
             .map_or(&[][..], |index| &self.step_kinds[index + 1..]);
+        // If a step other than `Then` follows the failed one, the scenario was not done acting.
+        // Loose ends are normal at that time, so `Failure::Other` excuses nothing.
         let failure = if cause.timed_out {
             Failure::Timeout
         } else if later.iter().any(|kind| *kind != StepKind::Then) {
@@ -491,6 +497,8 @@ impl ScenarioWorld {
             .with_history(path)
     }
 
+    /// Checks the history of a rehearsal that has ended, and writes its timeline. Returns the
+    /// excuses, totals, evidence and warnings for the report.
     fn close_result(
         &self,
         rehearsal: &Rehearsal,

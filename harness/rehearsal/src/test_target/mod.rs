@@ -102,7 +102,8 @@ pub fn main<P: Project>(
     let listening = interrupt.listen();
     let mut target = target.clone();
     target.ci.get_or_insert_with(Ci::from_env);
-    // nextest passes on no options of its own, and `cargo test` passes them to every target.
+    // The variable exists because `--tags` is hard to pass: nextest does not forward custom
+    // options, and `cargo test` passes them to every target.
     let tags = env::var(TAGS_VARIABLE).ok().filter(|tags| !tags.is_empty());
     let arguments = env::args()
         .skip(1)
@@ -147,6 +148,8 @@ pub fn run<P: Project>(
     })
 }
 
+/// Selects the tests, and then checks, lists or runs them. Failed tests are an `Ok` with their exit
+/// code. An `Err` has the exit code and the diagnostic of a problem outside the tests.
 fn try_run<P: Project>(
     target: &Target,
     arguments: &TestOptions,
@@ -196,6 +199,7 @@ fn try_run<P: Project>(
     progress
         .begin(ignored.iter().map(|scenario| name(scenario)))
         .map_err(write_error)?;
+    // Run the scenarios. An error in writing the reports is returned last, after all test output.
     let mut result = None;
     let mut report_error = None;
     if !running.is_empty() {
@@ -223,6 +227,7 @@ fn try_run<P: Project>(
         report_error = reports.errors().first().map(ToString::to_string);
     }
     let mut exit = result.as_ref().map_or(Exit::Passed, |result| result.exit);
+    // Run the exploration. It follows the scenarios in `names`, so its index is `running.len()`.
     if let Some(ExploreTest(run)) = exploration {
         let explored = (!interrupt.is_raised()).then(|| run(interrupt));
         exit = exit.max(

@@ -103,6 +103,7 @@ pub(super) fn apply(
     may_claim: bool,
 ) -> Vec<QueueEffect> {
     let mut effects = Vec::new();
+    // A row that is not tracked yet is new.
     let Some(tracked) = rows.tracked.get_mut(id) else {
         if let Some(current) = current {
             let tracked = rows.enqueue(name, id, current);
@@ -113,6 +114,7 @@ pub(super) fn apply(
         }
         return effects;
     };
+    // A tracked row that the scan did not find has left the queue.
     let Some(current) = current else {
         // `DELETE ... RETURNING` receives and removes a row at once, so no scan sees it in flight.
         let popped =
@@ -124,11 +126,13 @@ pub(super) fn apply(
         rows.tracked.remove(id);
         return effects;
     };
+    // The row is still in the queue. Compare its tracked state with the scan.
     match (&tracked.state, current.in_flight) {
         (RowState::Waiting, true) => {
             effects.push(tracked.deliver(name, actor.caller, RowState::InFlight));
         }
         (RowState::InFlight | RowState::Locked(..), false) => effects.push(tracked.release()),
+        // The row was already reported as delivered when it was locked.
         (RowState::Locked(..), true) => tracked.state = RowState::InFlight,
         (RowState::InFlight, true) if is_claimed_again(queue, tracked, current, actor) => {
             effects.push(tracked.deliver(name, actor.caller, RowState::InFlight));

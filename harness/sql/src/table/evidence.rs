@@ -49,7 +49,7 @@ struct QueueEvidence {
     is_mentioned: bool,
     /// Whether the queue is mentioned outside a plain `INSERT`.
     has_non_insert: bool,
-    /// The most certain among the statements.
+    /// The most certain `Insertion` of any statement: `Plain`, then `Possible`, then `None`.
     insertion: Insertion,
     /// The bind values and literals in the statements that mention the queue.
     values: HashSet<String>,
@@ -109,6 +109,8 @@ impl QueueEvidence {
             self.values.extend(statement.values());
         }
         let id_column = self.queue.id_column();
+        // Until a reply has the ID column, any returned value may be a row ID. The first reply with
+        // that column discards those guesses.
         if !self.has_id_column && returned.0.iter().any(|(column, _)| column == id_column) {
             self.has_id_column = true;
             self.ids.clear();

@@ -459,6 +459,9 @@ impl TableWatcher {
                 if possible.is_empty() {
                     continue;
                 }
+                // Pick the call that the evidence points to. For a new row, fall back to the only
+                // transaction that inserts. If neither exists, wait until the calls that were
+                // running have finished, and then take the first possible call.
                 let key = (name.clone(), id.clone());
                 let tracked = rows.tracked.get(id);
                 let identified =
@@ -493,6 +496,9 @@ impl TableWatcher {
                     possible.swap_remove(0)
                 };
                 state.unattributed.remove(&key);
+                // `possible` now holds only the calls that were not picked. If no other call can
+                // have made the change, this one may claim the row even if it is not a known
+                // consumer's.
                 let is_only_candidate = in_flight.is_empty() && possible.is_empty();
                 let may_claim = is_only_candidate || self.may_claim((name, queue), attributed);
                 let mut effects = change::apply(
@@ -695,6 +701,9 @@ impl TableWatcher {
         }
     }
 
+    /// Tries once to end a delivery with the manifest's `expire` statement, and scans to see
+    /// whether the row is waiting again. If the row's consumer has exited, the statement runs only
+    /// for a queue with `expires_on_exit`. Returns `Expiry::Locked` if a lock was in the way.
     async fn try_expire(
         &self,
         name: &str,

@@ -25,8 +25,11 @@ const FIRST_SEQUENCE: u128 = 18_849_496_460_467_696_128;
 /// The ordering and deduplication state of one queue.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Fifo {
+    /// The recently sent messages, by deduplication ID.
     sent: ExpiringMap<Sent>,
+    /// The receipts of recent receives, by receive attempt ID.
     attempts: ExpiringMap<Vec<Receipt>>,
+    /// How many sequence numbers have been allocated.
     numbered: u64,
     #[serde(skip)]
     groups: BTreeMap<String, Group>,
@@ -45,8 +48,10 @@ pub(crate) struct Sent {
 
 #[derive(Debug, Default)]
 struct Group {
+    /// The keys of the group's messages.
     members: BTreeSet<u64>,
     in_flight: usize,
+    /// The key under which `Fifo::open` lists the group, or `None` if the group is not open.
     open_key: Option<u64>,
 }
 

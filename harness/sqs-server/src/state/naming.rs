@@ -10,9 +10,11 @@ pub(super) fn is_fifo(attributes: &BTreeMap<String, String>) -> bool {
     requested.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
+/// Checks a queue name. It must end in `.fifo` if and only if the queue is a FIFO queue.
 pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), ApiError> {
     let stem = match name.strip_suffix(".fifo") {
         Some(stem) if fifo => stem,
+        // The suffix is missing. An empty stem fails the check below.
         _ if fifo => "",
         _ => name,
     };

@@ -479,6 +479,8 @@ impl Queue {
                 *last = key;
                 return Some(key);
             }
+            // The current group has no more to give, so move on. A group that this receive has
+            // already visited leaves `current_group` empty, and the next pass skips it.
             let (first_key, group) = fifo.open_after(batch.after)?;
             batch.after = first_key;
             // Keys start at 1, so 0 comes before the first member.

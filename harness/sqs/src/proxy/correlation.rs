@@ -59,6 +59,8 @@ impl Correlate for SqsRequest {
             return false;
         };
         let same = self.action == *action || self.action.strip_suffix("Batch") == Some(action);
+        // The pattern has the manifest's name for the queue, and the request has the server's.
+        // `context.queues` maps the first to the second.
         same && queue.as_ref().is_none_or(|queue| {
             let key = (context.dependency.clone(), queue.clone());
             context.queues.get(&key) == self.queue.as_ref()
@@ -161,6 +163,8 @@ fn confirmed_entries(body: &Value) -> Vec<&str> {
         .collect()
 }
 
+/// Returns a subject for each message in a call, with its IDs and the values that `stage` captures.
+/// `reply` is the body of the reply, if there is one.
 fn subjects(
     context: CallContext<'_>,
     stage: &Stage,

@@ -128,6 +128,7 @@ impl SqsDialect {
     /// Records that a call used a queue, or needed one that does not exist.
     fn record_usage(&self, request: &SqsRequest, error: Option<&str>, reply: &Value) {
         let Some(queue) = &request.queue else { return };
+        // The number of messages received, or `None` if the queue does not exist.
         let received = match (request.action.as_str(), error) {
             ("ReceiveMessage", None) => Some(reply["Messages"].as_array().map_or(0, Vec::len)),
             ("CreateQueue" | "SendMessage" | "SendMessageBatch", None) => Some(0),

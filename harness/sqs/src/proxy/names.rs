@@ -21,7 +21,8 @@ const FIFO_SUFFIX: &str = ".fifo";
 pub struct QueueNames {
     /// The prefix of all server-side names. If it is empty, names are not rewritten.
     prefix: String,
-    /// Whether the server is external, so that requests for anything else must be refused.
+    /// Whether the server is external. Requests for anything but this scenario's queues must then
+    /// be refused.
     is_confined: bool,
     /// The account in the URLs of the server, once a queue has been created.
     account: OnceLock<String>,
@@ -73,7 +74,8 @@ impl QueueNames {
         }
     }
 
-    /// Replaces the account that ends `path` with the server's. A system often has its real one in a URL.
+    /// If `path` ends in an AWS account ID, replaces that ID with the server's account. A system
+    /// often has its real account in its queue URLs.
     pub(super) fn with_own_account(&self, path: &str) -> String {
         match (path.rsplit_once('/'), self.account.get()) {
             (Some((start, account)), Some(own)) if is_account(account) => format!("{start}/{own}"),

@@ -91,6 +91,7 @@ pub(super) fn may_name_queues(body: &Value) -> bool {
 }
 
 type Names<'b, V> = IndexMap<Cow<'b, str>, V, FxBuildHasher>;
+/// The members of a JSON object in their original order, each with its value as unparsed text.
 type Members<'b> = Names<'b, Cow<'b, RawValue>>;
 
 impl Rewriter<'_> {
@@ -128,6 +129,7 @@ impl Rewriter<'_> {
                 changed = true;
             }
         }
+        // Without a prefix, `ListQueues` would also return the queues of other rehearsals.
         if is_list_request
             && !self.names.prefix().is_empty()
             && !members.contains_key("QueueNamePrefix")

@@ -38,7 +38,9 @@ impl Expectations {
     }
 
     pub(super) fn publish_unlisted(&mut self, queue: &str, now: Instant) {
-        // The broker deletes the event queue of a dead worker, but the topology still has it.
+        // Expect a delivery only if the queue has a consumer, which holds a second reference. A
+        // queue can be in the topology without one, such as the event queue of a dead worker, which
+        // the broker has deleted.
         let consumers = self.consumers.get(queue);
         if consumers.is_some_and(|token| Arc::strong_count(token) > 1) {
             if !is_recent(self.unlisted_changed, now) {

@@ -73,6 +73,7 @@ fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
         .accounts
         .values()
         .filter(|account| account.job.is_some());
+    // Report only if every job ID is unused, and a queue message still has no job.
     if unused.is_empty() || unused.len() < job_ids.count() || unattributed.is_empty() {
         return Vec::new();
     }

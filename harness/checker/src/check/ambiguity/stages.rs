@@ -107,13 +107,13 @@ fn unobserved_totals(evidence: Evidence<'_>, stages: &StageHits<'_>) -> Vec<Find
                     .map(|(_, (_, seq))| *seq)
                     .collect()
             };
-            let seen = counter
+            let is_any_stage_reached = counter
                 .add
                 .iter()
                 .any(|stage| stages.reached.contains(stage));
             if reported <= 0
                 || sum(CountSource::Observed).is_some_and(|seen| seen > 0)
-                || seen
+                || is_any_stage_reached
                 || counter.add.is_empty()
             {
                 return None;
@@ -230,6 +230,8 @@ fn unmatched_terminal_stages(
     if unsettled.is_empty() || unreached.is_empty() {
         return Vec::new();
     }
+    // Find the calls that were about an unfinished message, wrote data and reached no stage.
+    // `found` maps each unreached stage to the entries of the calls that resemble its pattern.
     let stage_call = |entry: &Entry| match entry.event {
         Event::Stage { call, .. } => Some(call),
         _ => None,

@@ -3,6 +3,8 @@
 //! The checker cannot give a verdict on a fork. If one consumer finished the job, the checker would
 //! not notice that another queue had lost its copy. The checker could also wrongly report that a
 //! consumer deleted its queue message before the job was finished.
+//!
+//! This module also reports the first stage or send that could belong to several subscribers.
 
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_manifest::{Level, Manifest};
@@ -85,6 +87,8 @@ fn queue_name(manifest: &Manifest, server_name: &str) -> String {
     }
 }
 
+/// Returns whether the manifest has a terminal state and at least two queues that are not
+/// dead-letter queues.
 fn may_have_forks(manifest: &Manifest) -> bool {
     let mut queues = manifest
         .queues()
@@ -104,6 +108,11 @@ pub(in crate::check) struct Fork<'h> {
 }
 
 impl<'h> Fork<'h> {
+    /// Returns the first fork of `message`, if it has one.
+    ///
+    /// Each deleted copy of the job that belongs to no subscriber is a candidate. Its send (`own`)
+    /// is compared with the other sends of the same call, and with the sender's previous and next
+    /// send. A fork is a pair that is parallel and needs separate terminal states.
     pub(in crate::check) fn find(
         evidence: Evidence<'h>,
         ledger: &'h Ledger,
@@ -199,6 +208,7 @@ impl Job<'_> {
     }
 
     /// Returns whether the destination queues of `own` and `other` need separate terminal states.
+    /// `deletion` deleted the copy that `own` sent.
     ///
     /// If different calls made the two sends, the queues could instead be consecutive steps of a
     /// pipeline. This method therefore requires more evidence in that case.
@@ -220,12 +230,13 @@ impl Job<'_> {
                 .iter()
                 .any(|(at, _)| *at < deletion.started_at);
             // One call has fanned the job out. A single terminal state is enough only if nothing
-            // reads the other copy, and this branch finishes the job.
+            // reads the other copy, and the job is finished or a receiver of `own` can finish it.
             return is_subscribed
                 || self.receivers(other).next().is_some()
                 || !(has_finished || self.can_finish(own));
         }
-        // A receiver that passes the job on is a step of a pipeline, and needs no end of its own.
+        // A receiver that forwards the job is a step of a pipeline, and needs no terminal state.
+        // A parked job does not need one either.
         let continues = self.shared.parked_at.is_some()
             || self.hops.is_forwarded(self.message, self.account, deletion)
             || self
@@ -238,7 +249,8 @@ impl Job<'_> {
             matches!(self.evidence.at(*at), Some(Event::Stage { incarnation, .. })
                 if *at > other.at && self.receivers(other).any(|process| *process == incarnation.role))
         };
-        // This branch just ends, and only the other one has finished the job.
+        // The receiver of `own` neither continues nor can finish the job, and a receiver of `other`
+        // has finished it.
         !continues
             && !self.can_finish(own)
             && self.shared.terminals.iter().any(is_by_other_receiver)

@@ -160,6 +160,7 @@ impl Subscribers {
 struct Split {
     /// The events that belong to no subscriber, such as those before the fan-out.
     shared: Account,
+    /// Whether a subscriber has a send or a terminal state in the job's current generation.
     is_fanned_out: bool,
     /// The account of each subscriber, with the subscriber's index.
     parts: Vec<(usize, Account)>,
@@ -326,6 +327,8 @@ impl<'a> Splitter<'a> {
             .terminal
             .iter()
             .rfind(|(_, terminal)| terminal.stage == *stage);
+        // Use the subscriber that the terminal state names, or else that of the call. If the job
+        // has reached subscribers but this process never received it, the stage is ambiguous.
         let owner = terminal
             .and_then(|(_, terminal)| terminal.subscriber)
             .or_else(|| {
@@ -334,6 +337,7 @@ impl<'a> Splitter<'a> {
                 }
                 self.subscriber_of_call(at, incarnation, *call)
             });
+        // The stage may belong to a subscriber, so do not record it in the shared account.
         if owner.is_none() && self.split.ambiguous_entry.is_some() {
             return;
         }
@@ -407,6 +411,8 @@ impl<'a> Splitter<'a> {
                 all.filter(|(generation, _)| *generation == 0 || has_part_in(account, *generation));
             account.generations = own_generations.map(|(_, start)| *start).collect();
         }
+        // Create an empty account for each subscriber that should have got the job but did not, so
+        // that `message-lost` can report it.
         if !self.may_skip_subscribers() {
             let all = self.evidence.manifest.subscribers.iter().enumerate();
             for (owner, _) in all.filter(|(_, subscriber)| subscriber.every_job) {

@@ -18,8 +18,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[observing].seq;
-    // A job counts as finished if its subscribers finished it before the observation period. Either
-    // all subscribers must have done so, or all that `concerns` selects.
+    // A job counts as finished if it reached a terminal state before the observation period. With
+    // several subscribers, either all of them must have finished, or all that the late event
+    // concerns. A stage concerns the subscribers whose queue message the same role deleted. A send
+    // concerns the subscriber that has the sent queue message.
     let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
         let all_finished = |filter: &dyn Fn(&SubscriberAccount<'_>) -> bool| {
             let views = message

@@ -47,6 +47,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         let delivered = index.map_or(&[][..], |index| &ledger.accounts[index].delivered);
         let receives = || delivered.iter().copied().filter(is_by_worker);
         let starts = || starts.iter().map(|(_, _, at)| *at);
+        // Pair the Nth attempt with the Nth receive, which must come first. `count` is the number
+        // of attempts before the first one that has no such receive.
         let mut unused = receives();
         let count = starts().position(|start| unused.next().is_none_or(|at| at > start))?;
         let started = count + 1;

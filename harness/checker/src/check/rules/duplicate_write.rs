@@ -33,6 +33,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             for seq in &account.writes {
                 if account.generation_at(*seq) == generation {
                     let (route, request) = routes.get(seq).copied().unwrap_or_default();
+                    // Writes are the same if their target and digest are equal. All mails share one
+                    // route, so a mail's target is its description. A write has a digest only if
+                    // the manifest does not locate its job ID.
                     let target = if route == MAIL { request } else { route };
                     by_route
                         .entry((target, digests.get(seq)))

@@ -21,12 +21,17 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
         Some(_) => view.account,
         None => &ledger.accounts[view.message],
     };
+    // A *view* has one job's events for one subscriber, or those that belong to no subscriber. The
+    // latter view comes first, so `skip(1)` leaves the subscribers. A job that was fanned out also
+    // counts as finished once all its subscribers have finished.
     let is_finished = |view: &SubscriberAccount<'_>, deletion: &Deletion| {
         let subscribers = || ledger.subscriber_accounts_of(view.message).skip(1);
         has_finished(view.account, deletion)
             || (view.is_fanned_out
                 && subscribers().all(|subscriber| has_finished(subscriber.account, deletion)))
     };
+    // Deleting an unfinished job is early if the job had not been forwarded yet. It is also early
+    // if the job had been forwarded to some subscribers, and another one got it only afterward.
     let is_early = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
         let mut subscribers = ledger.subscriber_accounts_of(view.message).skip(1);
         !is_finished(view, deletion)

@@ -60,6 +60,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let same_batch: BTreeSet<usize> = same_batch.copied().collect();
             for earlier in same_batch.range(..number).map(|number| &positions[*number]) {
                 let before = first_terminal(earlier);
+                // The order is right if `earlier` finished first, or if one call finished both.
                 let in_order = before.is_some_and(|(seq, _)| {
                     seq <= finished_at
                         || calls
@@ -74,6 +75,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 if in_order || gone || earlier.message == later.message {
                     continue;
                 }
+                // Skip `earlier` if it has been delivered again since, in another batch.
                 let other = table.latest_before(earlier.message_id, *finished_at);
                 if other.is_none_or(|other| other.call != receive.call) {
                     continue;

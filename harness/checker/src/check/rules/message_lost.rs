@@ -1,6 +1,12 @@
 //! Rule `message-lost`: reports an accepted job that can no longer reach a terminal state. A job is
 //! not lost while it is parked, is in a queue, or may still be sent. Each subscriber is checked
 //! separately.
+//!
+//! An unfinished job is lost in three cases:
+//!
+//! - All its queue messages were deleted, and no process can still be working on it.
+//! - It was not sent to a queue, although the system has been idle since the job was accepted.
+//! - Its queue messages disappeared without being deleted (see `vanished`).
 
 use std::collections::BTreeMap;
 
@@ -135,6 +141,8 @@ impl<'e> Cutoffs<'e> {
 /// messages have expired or been purged.
 fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let snapshot = last_snapshot(evidence);
+    // `observed` is the number of messages that the harness expects in the queues, and `held` is
+    // the number that the queues report. The count has no label, so its key is empty.
     let count_from = |source: CountSource| {
         let sources = snapshot.get(QUEUE_MESSAGES)?;
         sources.get(&source)?.get("").copied()

@@ -119,6 +119,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         ..Tracker::default()
     };
     for entry in evidence.entries {
+        // `track_leases` must come first. It looks up a released delivery, which `apply` removes.
         tracker.track_leases(entry, evidence.manifest);
         tracker.apply(entry, ledger.deliveries());
     }
@@ -198,6 +199,8 @@ impl<'e> Tracker<'e> {
                     .get(receipt)
                     .map(|delivery| delivery.message_id.as_str());
                 if let Some(hold) = id.and_then(|id| self.holds.get_mut(id)) {
+                    // An owner with a failed call since the delivery may be waiting to retry, so
+                    // the expiry does not count. `None`, for no failure, is less than any `Some`.
                     hold.lease_expired =
                         self.last_failures.get(hold.owner) < Some(&hold.delivery.at);
                 }
@@ -273,6 +276,9 @@ impl<'e> Tracker<'e> {
         }
     }
 
+    /// Checks whether the previous receiver still held the message, and then starts a new `Hold`.
+    /// If that receiver seems to have given up, the redelivery is only remembered. `on_call`
+    /// reports it if the old receipt handle is used later.
     fn on_delivery(&mut self, entry: &Entry, delivery: &'e DeliveryRecord, deliverable: bool) {
         let Some(owner) = delivery.receiver.incarnation() else {
             return;
@@ -280,7 +286,8 @@ impl<'e> Tracker<'e> {
         let message_id = &delivery.message_id;
         let earlier = self.holds.remove(message_id.as_str());
         let is_in_flight = self.table.in_flight(message_id).is_some();
-        // A redelivery after a disturbance, or from another queue, is not the owner's doing.
+        // Ignore a redelivery from another queue, and one that a fault may have caused (see
+        // `Disturbance`).
         if let Some(earlier) = earlier
             && (earlier.lease_expired || is_in_flight)
             && earlier.delivery.queue == delivery.queue

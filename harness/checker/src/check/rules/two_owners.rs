@@ -18,7 +18,9 @@ use crate::history::Event;
 struct Ownership<'e> {
     owner: &'e Incarnation,
     queue: &'e str,
+    /// The entry of the delivery.
     from: u64,
+    /// The entry of the owner's last work on the job, or `None` if it did no work.
     last: Option<u64>,
 }
 
@@ -46,6 +48,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                     .is_ok()
             })
         };
+        // The periods are ordered by their start. Two overlap if the first owner still did work
+        // after the second one had received the job, and the second one did some work too.
         let overlaps = ownerships.iter().enumerate().find_map(|(index, one)| {
             let other = ownerships[index + 1..].iter().find(|other| {
                 one.owner != other.owner
@@ -94,6 +98,8 @@ fn ownerships<'e>(
             });
         }
     }
+    // Each delivery has started a period. Now extend each period to its owner's last work on the
+    // job, which is a call that wrote data or a stage that `Work` accepts.
     let mut calls: FxHashMap<CallId, (&Incarnation, &[MessageName])> = FxHashMap::default();
     let queue_calls = queue_calls(evidence);
     let work = Work::new(evidence.manifest);

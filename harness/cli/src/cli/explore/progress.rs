@@ -108,6 +108,8 @@ impl<'a> ProgressPrinter<'a> {
         }
     }
 
+    /// Returns a line about a difference that a running test has seen but not confirmed yet. The
+    /// text is empty if all parts of the state that differ were suspected before.
     fn describe_suspicion(&mut self, suspicion: &Suspicion) -> String {
         let known = self.suspected.clone();
         self.suspected.extend(
@@ -120,7 +122,8 @@ impl<'a> ProgressPrinter<'a> {
             .differences
             .iter()
             .find(|difference| !known.contains(&difference.address));
-        // Under a gate, most wrong states are known, and only a test's end shows which.
+        // With `--check`, print nothing. Most wrong states are then accepted ones, and only the end
+        // of a test shows which.
         let Some(difference) = new.filter(|_| self.accepted.is_none()) else {
             return String::new();
         };

@@ -125,7 +125,8 @@ impl ScopeArguments {
             .collect()
     }
 
-    /// Fails if the gate would take the jobs that `--job` leaves out for removed ones.
+    /// Rejects `--job` together with `--check` or `--accept`. Those options would treat the jobs
+    /// that `--job` leaves out as removed from the system.
     pub(super) fn check_gate(&self, gate: &super::AcceptArguments) -> Result<(), CommandError> {
         if self.job.is_empty() || gate.check.is_none() && gate.accept.is_none() {
             return Ok(());
@@ -211,6 +212,8 @@ pub(super) fn build_request(
         })
     });
     let until = until.transpose()?;
+    // If a single test is selected, its ID decides instead of `--depth`. The ID of a pair has a
+    // `-`.
     let is_pair = arguments.point.as_ref().map(|id| id.contains('-'));
     Ok(Request {
         run: run.id.to_string(),

@@ -16,6 +16,9 @@ use super::InitArguments;
 use crate::cli::options::SystemArguments;
 use crate::cli::{Application, CommandError, Console, ManifestArgument, with_environment};
 
+/// Records the system in rounds, prints what was found, and saves the additions. In the output, `+`
+/// marks an added entry and `?` a warning. The command passes if `explore` can use the manifest,
+/// even if the recorded runs had problems.
 pub(super) fn record(
     application: &Application,
     arguments: &InitArguments,
@@ -61,7 +64,8 @@ pub(super) fn record(
     }
     let is_interrupted = console.interrupt.is_raised();
     let is_explorable = recording.is_explorable() && !is_interrupted;
-    // Without a workload, that is the only problem, and the caller says how to get one.
+    // If the manifest is explorable but has no way to submit a message, do not print the problems.
+    // The missing workload is the only one, and `init` says how to add it.
     let lacks_workload = completed
         .as_ref()
         .is_ok_and(|(manifest, _)| !manifest.messages.can_be_submitted());
@@ -89,7 +93,8 @@ pub(super) fn record(
     }
     console.print(&output);
     match completed {
-        // If a round has failed only with the proposed stages, the manifest does not have them.
+        // A round may have failed only because of the stages that it proposed. Those stages are not
+        // saved, so the manifest can still be explorable.
         Ok(_) | Err(RecordError::Round(_)) if is_explorable => Ok(Exit::Passed),
         Ok(_) => Ok(Exit::Inconclusive),
         Err(RecordError::Manifest(error)) => Err(CommandError::invalid(error)),

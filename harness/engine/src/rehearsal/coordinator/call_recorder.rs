@@ -56,6 +56,8 @@ impl CallRecorder {
         );
     }
 
+    /// Records a request, and returns the messages that it is known to belong to. If the request
+    /// polls a queue, the poll is recorded too.
     pub(super) fn record_call(
         &self,
         call: &Call,
@@ -128,6 +130,9 @@ impl CallRecorder {
     }
 
     /// Returns the known messages of `call`, and how they were identified.
+    ///
+    /// A known ID in the call comes first. Next is the only message that the caller has in flight.
+    /// Last is a generated ID that an earlier call has linked to a message.
     fn correlate(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
         let ids = call.ids(self.shared.manifest());
         let mut state = self.shared.state();
@@ -141,7 +146,8 @@ impl CallRecorder {
             .correlator
             .record_service_call(call, &ids, !messages.is_empty());
         state.correlator.record_co_occurrences(call);
-        // A search decodes every value of the call, so its result is used twice.
+        // The one message that the call names, directly or through a linked ID. Finding it decodes
+        // every value of the call, so it is kept for both `link_request` and the last fallback.
         let sole = match messages.len() {
             0 => state.correlator.message_of_links(&ids),
             1 => messages.first().cloned(),
@@ -164,6 +170,9 @@ impl CallRecorder {
         }
     }
 
+    /// Records a reply and its effects on queues and external services. `deliverable` is whether
+    /// the caller is still connected. Returns the deliveries that no live process has received,
+    /// which must be requeued.
     pub(super) fn record_reply(
         &self,
         call: &Call,
@@ -173,6 +182,7 @@ impl CallRecorder {
         let response = reply.response();
         let ok = reply.is_success();
         let wrote = call.wrote(reply);
+        // The new state of the connection's transaction, or `None` if it has not changed.
         let transaction = {
             let mut state = self.shared.state();
             // Mark the calling process as working before recording the reply. Otherwise the process
@@ -215,6 +225,7 @@ impl CallRecorder {
                     .apply_queue_effect(call, effect, deliverable),
             );
         }
+        // A write counts as an effect only if the stored data belongs to a message.
         if let Some(ids) = written {
             let mut state = self.shared.state();
             let is_linked = || {
@@ -249,6 +260,8 @@ impl CallRecorder {
     }
 }
 
+/// Returns the state of a connection's transaction after `response`. If the response does not say
+/// whether a transaction is open or has written, that part stays as it was `before`.
 fn transaction_after(before: Transaction, response: &dyn ProtocolResponse) -> Transaction {
     match (
         response.is_in_transaction(),

@@ -1,6 +1,9 @@
 //! Delays deliveries and polls, so that jobs overlap only if a test wants them to.
 //!
 //! A delay is something that any network can cause, so it never makes a correct system wrong.
+//!
+//! Three kinds of call can wait here: a reply that delivers a message, a poll, and a call of a job
+//! that was delivered in a batch. An *actor* is a job or a request that the system is working on.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -51,6 +54,7 @@ pub(crate) struct DeliveryGate(Mutex<GateState>);
 #[derive(Default)]
 struct GateState {
     order: DeliveryOrder,
+    /// Whether every delivery waits, whatever the order. `MAX_WAIT` still applies.
     is_withholding: bool,
     /// When an actor last got a message or changed something.
     last_work: Option<Instant>,
@@ -58,6 +62,7 @@ struct GateState {
     uncommitted: HashSet<ConnectionId>,
     /// The calls whose delivery has gone through the gate.
     passed: HashSet<CallId>,
+    /// When each process last got a message.
     delivered: HashMap<Incarnation, Instant>,
     /// The process whose call a test holds.
     held: Option<Incarnation>,
@@ -93,6 +98,11 @@ pub(super) enum Target {
 
 impl GateState {
     /// Returns whether a call may go on, and gives it the turn if so.
+    ///
+    /// The proxy cannot see threads, so a second connection to the same store is taken for another
+    /// job. That connection waits until the running job has no open call, has no uncommitted write
+    /// in that store, and has been silent for `TURN_PAUSE`. A call to a service never waits, but
+    /// keeps the turn from passing while it is open.
     fn take_turn(
         &mut self,
         process: &Incarnation,
@@ -139,7 +149,8 @@ impl GateState {
 
     /// `in_flight` has the calls whose messages are not acknowledged yet.
     fn may_deliver(&self, connection: ConnectionId, in_flight: &[CallId], now: Instant) -> bool {
-        // A claim of a row is itself an uncommitted write.
+        // The delivery's own connection is left out, because claiming a row of a queue table is
+        // itself an uncommitted write.
         let is_busy = self.uncommitted.iter().any(|writer| *writer != connection)
             || self.last_work.is_some_and(|at| now - at < ACTOR_PAUSE);
         let must_wait = match self.order {
@@ -267,6 +278,8 @@ impl DeliveryGate {
         }
     }
 
+    /// Waits until `process` may ask for more messages. `is_concurrent` is whether it runs several
+    /// jobs at once, in which case `MAX_SHARED_WAIT` limits the wait.
     pub(super) async fn wait_to_poll(&self, process: &Incarnation, is_concurrent: bool) {
         while !self.state().may_poll(process, Instant::now()) {
             if is_concurrent

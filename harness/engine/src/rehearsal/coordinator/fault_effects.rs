@@ -80,6 +80,8 @@ impl FaultEffects {
             self.redeliver(entry).await;
         }
         self.signals.pause(call, &grouped.pauses).await;
+        // The proxy can drop this future at any `await`. The faults that are still in `pending`
+        // then, or at a return, are recorded as unconfirmed.
         let mut pending = PendingFaults::new(&self.log);
         pending.add(grouped.delays.iter().map(|(fault, _)| *fault));
         pending.add(grouped.holds.iter().map(|(fault, _)| *fault));
@@ -114,6 +116,7 @@ impl FaultEffects {
             }
             return Some(Disposition::killed(kill_fault));
         }
+        // After SIGTERM, keep the call in flight while the signal handler of the process runs.
         if let Some(process) = call.caller.incarnation()
             && grouped.waits_for_handler
             && call.request.inner().is_awaited()
@@ -219,6 +222,9 @@ impl FaultEffects {
     }
 
     /// Waits until each of `jobs` has reached a terminal state, or has started and come to a halt.
+    ///
+    /// A job has come to a halt if the whole system has had no effect for a while. A short silence
+    /// is enough if a database reports a lock wait.
     async fn wait_for_jobs(&self, jobs: &[AwaitedJob]) {
         let manifest = self.shared.manifest();
         for AwaitedJob { message, is_own } in jobs {
@@ -234,6 +240,8 @@ impl FaultEffects {
                     let deliveries = state.journal.deliveries(|all| all.count_of(message));
                     (state.activity.last_effect(), deliveries)
                 };
+                // The silence is measured from the latest effect, and only once the job has
+                // started.
                 let has_started = deliveries > usize::from(*is_own);
                 if latest != effect || !has_started {
                     effect = latest;
@@ -292,6 +300,8 @@ impl FaultEffects {
         let decision = disposition
             .as_ref()
             .map(|disposition| &disposition.injection.decision);
+        // The first fault decides. A later one can only share that outcome, or remove more entries
+        // from the same batch.
         let injected = match (effect, decision) {
             (Effect::LoseRequest | Effect::LoseReply, Some(RequestAction::Disconnect(_))) => {
                 let confirmation =
@@ -339,6 +349,10 @@ impl FaultEffects {
         }
     }
 
+    /// Returns the action that fails the entries of `message` in a batch request with `code`. They
+    /// are removed from the request, in addition to those that earlier faults have removed.
+    /// `with_rejected_entries` later adds them to the reply. A queue call that is not a batch fails
+    /// as a whole.
     fn reject_entry(
         &self,
         call: &Call,

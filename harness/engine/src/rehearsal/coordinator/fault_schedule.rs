@@ -96,6 +96,8 @@ impl FaultSchedule {
         self.shared.state().faults.watched.push((stage, pattern));
     }
 
+    /// Returns the faults that have not taken effect although they must, and the outages, holds and
+    /// suspensions that are still in effect.
     pub(crate) fn loose_ends(&self) -> LooseEnds {
         let state = self.shared.state();
         let mut ends = LooseEnds::default();
@@ -104,10 +106,12 @@ impl FaultSchedule {
             let named = armed.fault.scope.messages.named();
             let fails_every_call =
                 named.is_empty() && fault.outage().is_some_and(|outage| outage.one_in.is_none());
-            // A system must cope with a lasting error for some messages, so that need not end.
+            // A fault must end if it is an outage for all messages, or if it declares an end. An
+            // error for only some messages may last, because a system must cope with that.
             let must_end = fails_every_call || !fault.until.is_empty();
             let is_unconfirmed = state.journal.fault_counts(armed.id).confirmed == 0;
-            // A refusal is confirmed only at its end.
+            // An outage that refuses connections is confirmed only at its end, so it does not count
+            // as unfired while it is active.
             if is_unconfirmed && !fault.optional && !armed.refuses_connections() {
                 let mut messages = named.to_vec();
                 if let Some(Trigger::StageReached { message, .. }) = &fault.trigger {

@@ -142,6 +142,9 @@ impl MessageTracker {
     }
 
     /// Records that an external service has answered a request.
+    ///
+    /// `job` is the ID that was read from the request, if any. If the request belongs to several
+    /// messages, one becomes the entry's `message`, and the rest are listed in `others`.
     pub(crate) fn record_external_request(
         &self,
         dependency: &DependencyName,
@@ -175,6 +178,8 @@ impl MessageTracker {
                 .correlator
                 .record_uncorrelated_write(dependency, performed);
         }
+        // One request can be for several jobs: those that the service has listed, and the remaining
+        // messages that the search has found.
         let others = performed.other_jobs.iter().map(|job| OtherJob {
             job: job.as_str().into(),
             message: self.shared.state().correlator.message_of(job).cloned(),
@@ -217,7 +222,7 @@ impl MessageTracker {
     }
 
     /// Returns the parts of a request to search for IDs. There are none if the manifest says where
-    /// its ID is.
+    /// its ID is, or if a stage with `global: true` says that the request belongs to no message.
     fn searched_ids(
         &self,
         dependency: &DependencyName,
@@ -354,6 +359,8 @@ impl MessageTracker {
         }
     }
 
+    /// Returns the message that a request of the client submits. That is the one whose ID is in the
+    /// headers, or else the only one that is being submitted. Returns `None` if there are several.
     pub(super) fn submitted_message(&self, call: &Call) -> Option<MessageName> {
         let request = call.request.inner();
         let state = self.shared.state();

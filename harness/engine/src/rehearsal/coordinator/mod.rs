@@ -9,6 +9,10 @@
 //!               │                                              │
 //!         history ─▶ model                              Injector (signals)
 //! ```
+//!
+//! Start reading at `before` and `after`, which record a request and its reply. `decide_before` and
+//! `decide_after` then choose the action. Both begin at the *delivery gate* in `delivery_order`,
+//! which delays polls and deliveries to control the order in which jobs run.
 
 mod call_recorder;
 mod child_kill;
@@ -171,6 +175,7 @@ impl Coordinator {
         }
     }
 
+    /// Remembers `text`, and returns whether this is its first report.
     fn is_new(&self, text: &str) -> bool {
         let mut reported = self
             .0
@@ -221,7 +226,8 @@ impl Coordinator {
         gate.wait_for_turn(process, call, target).await;
     }
 
-    /// Waits if `reply` delivers a message that has to wait for its turn.
+    /// Waits if `reply` delivers a message that has to wait for its turn. For any other reply,
+    /// tells the gate whether the call did any work.
     async fn pass_delivery_gate(&self, call: &Call, reply: &Reply) {
         let gate = &self.0.deliveries;
         let Some(process) = call.caller.incarnation().filter(|_| gate.is_active()) else {
@@ -418,7 +424,7 @@ impl Coordinator {
     }
 
     /// Decides what happens to a reply. The faults that the reply triggers are applied first, and
-    /// the active outages second.
+    /// the active outages second. `deliverable` is false if the caller cannot receive the reply.
     async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> ReplyAction {
         self.pass_delivery_gate(call, reply).await;
         {
@@ -475,7 +481,7 @@ impl Coordinator {
     }
 
     /// Records a call's stages and applies its faults. Meanwhile the call is marked as held, so the
-    /// system does not count as idle.
+    /// system does not count as idle. Returns `None` if no fault has decided the call's outcome.
     async fn hold_and_apply_faults(
         &self,
         call: &Call,

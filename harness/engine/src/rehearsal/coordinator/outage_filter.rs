@@ -30,7 +30,8 @@ impl OutageFilter {
         }
     }
 
-    /// Returns the outage to apply to `call` before it is forwarded, if there is one.
+    /// Returns the outage to apply to `call` before it is forwarded, if there is one. An outage
+    /// that affects the reply is stored for `filter_reply` instead.
     fn outage_before(
         &self,
         call: &Call,

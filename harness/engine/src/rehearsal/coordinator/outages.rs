@@ -124,6 +124,7 @@ impl Outages {
         self.shared.history().wake_watchers();
     }
 
+    /// Makes each proxy listener refuse or accept connections, as the active outages require.
     pub(super) async fn sync_listeners(&self) {
         let listeners = self.shared.state().update_listeners();
         for (listener, refuses) in listeners {
@@ -173,6 +174,8 @@ impl Outages {
                 .history()
                 .read(|entries| has_worked_during(entries, id))
         };
+        // The system had work if a process has a message in flight, if a process consumes from the
+        // dependency and so has to poll it, or if the history shows activity during the outage.
         if has_deliveries || is_polled || has_worked() {
             let evidence = format!("`{dependency}` refused connections while the system had work");
             self.log.confirm(id, evidence);

@@ -32,7 +32,8 @@ impl PendingWorkTracker {
         }
     }
 
-    /// Returns the reasons why the system is not idle.
+    /// Returns the reasons why the system is not idle. `starting` names the processes that are not
+    /// ready yet.
     pub(crate) fn reasons(&self, starting: &[String]) -> Vec<Reason> {
         let is_paused = false;
         self.collect_reasons(starting, is_paused)
@@ -54,6 +55,8 @@ impl PendingWorkTracker {
         let submitting = state.journal.read(|model| model.submitting().clone());
         let submitting = submitting.into_iter();
         reasons.extend(submitting.map(|message| Reason::Submitting { message }));
+        // A process that is left suspended cannot finish its work, so its held calls and its
+        // uncommitted writes are ignored.
         let held = state.interventions.held_calls();
         let held = held.filter(|(_, caller, _)| !state.journal.is_caller_left_suspended(caller));
         reasons.extend(held.map(|(_, _, description)| Reason::Held {
@@ -224,9 +227,11 @@ impl PendingWorkTracker {
         }
     }
 
-    /// Returns the process in `reason` if it appears to be still starting. Such a process has not
-    /// made its first poll or tick. Either it has made no call at all, or an earlier process with
-    /// its role has shown that the tick is to be expected.
+    /// Returns the process in `reason` if it appears to be still starting. That is the case if:
+    ///
+    /// - A consumer has never polled, and has made no other call either.
+    /// - A timer's process has never ticked, and either has made no call at all or has a role in
+    ///   which another process has ticked. That other tick shows that the manifest's call is right.
     pub(crate) fn starting_process<'r>(&self, reason: &'r Reason) -> Option<&'r Incarnation> {
         let activity = &self.shared.state().activity;
         match reason {

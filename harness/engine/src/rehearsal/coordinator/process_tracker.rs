@@ -168,6 +168,9 @@ impl ProcessTracker {
     }
 
     /// Records that a process has exited, and returns the cause of the exit.
+    ///
+    /// `requested_cause` takes precedence. Without it, the exit is expected only if the scenario
+    /// allows it, or if the process held a message that is meant to crash its role.
     pub(crate) fn record_exited(
         &self,
         incarnation: &Incarnation,
@@ -211,6 +214,7 @@ impl ProcessTracker {
             cause,
             in_flight: in_flight.into_iter().collect(),
         });
+        // These deliveries have no known message yet, so the entry waits for their IDs.
         for message_id in uncorrelated {
             state.correlator.defer_entry(
                 entry,

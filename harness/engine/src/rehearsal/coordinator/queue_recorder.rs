@@ -28,7 +28,8 @@ impl QueueRecorder {
     }
 
     /// Records what `call` did to a queue, and passes the IDs to the correlator. Returns the
-    /// delivery if no live process received it.
+    /// delivery if no live process received it. `deliverable` is whether the caller was still
+    /// connected and could receive the reply.
     pub(super) fn apply_queue_effect(
         &self,
         call: &Call,
@@ -133,6 +134,8 @@ impl QueueRecorder {
         (event, pending)
     }
 
+    /// Builds the `Delivered` event. If its message is known, the queue message ID and the receipt
+    /// become IDs of that message. Otherwise the event is returned with the IDs to wait for.
     fn delivered_event(
         &self,
         state: &mut State,
@@ -155,6 +158,8 @@ impl QueueRecorder {
         }
         let body = &content.body;
         ids.push(IdCandidate::Exact(message_id.clone()));
+        // The queue can deliver a message that the harness enqueues before the harness learns its
+        // ID. That message is recognized by its body.
         if state.correlator.messages_of(&ids).is_empty()
             && let Some(message) = state.correlator.take_pending_put(body)
         {

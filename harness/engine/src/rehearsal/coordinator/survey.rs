@@ -30,6 +30,7 @@ use crate::fault::Point;
 pub(crate) struct Survey {
     shared: Arc<Shared>,
     log: FaultLog,
+    /// `None` until the survey is started.
     entries: Arc<Mutex<Option<Entries>>>,
 }
 
@@ -41,10 +42,11 @@ struct Entries {
     hits: Vec<Hit>,
     /// The calls that their server has asked to be sent again.
     to_resend: Vec<SurveyedCall>,
+    /// The calls that repeat one from `to_resend`.
     resent: BTreeSet<CallId>,
     /// The real time at which each connection was opened, until its first call.
     logins: BTreeMap<ConnectionId, Instant>,
-    /// For each connection, whether a child process uses it. It is `None` unless it was asked for.
+    /// For each connection, whether a child process uses it. `None` unless child tracking is on.
     origins: Option<BTreeMap<ConnectionId, bool>>,
 }
 
@@ -169,6 +171,8 @@ impl Survey {
         }
     }
 
+    /// Moves `call` to the answered calls, with the facts that its reply shows. A call whose
+    /// connection broke before the reply stays unanswered.
     pub(super) fn record_reply(&self, call: &Call, reply: &Reply) {
         if self.surveyed_process(call).is_none() {
             return;
@@ -194,8 +198,8 @@ impl Survey {
         };
         let is_awaited = call.request.inner().is_awaited();
         let wrote = call.wrote(reply);
-        // The reply does not show what a service or a server-side script has changed, so both
-        // count.
+        // A call is durable if it changed a queue or may have written data. A request to a service
+        // and a server-side script count too, because their replies do not show what has changed.
         let is_durable = kind == ReplyKind::Messages
             || is_durable_change(call, reply)
             || call.request.inner().is_service_request()
@@ -392,6 +396,9 @@ fn has_unnamed_job(answered: &[AnsweredCall], process: &Incarnation) -> bool {
         .any(|earlier| earlier.received > 0)
 }
 
+/// Returns the job's name, if the dependency's worker library can find one. The library searches
+/// the first delivered message and then the whole reply. A reply without a message is searched
+/// only if `may_load_job` is set (see `has_unnamed_job`).
 fn job_name(
     manifest: &Manifest,
     (call, reply): (&Call, &Reply),
@@ -409,7 +416,8 @@ fn job_name(
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut texts = Vec::new();
     if let Some(message) = message {
-        // In this form, one pattern serves a library on brokers with and without headers.
+        // Each header is written like a JSON member: `"name": "value"`. One pattern then finds the
+        // name both in a header and in a JSON body.
         texts.extend(
             message
                 .attributes

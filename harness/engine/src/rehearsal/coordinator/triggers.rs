@@ -3,6 +3,10 @@
 //! Each call is examined twice: before it is forwarded ([`Side::Before`]), and after its reply
 //! arrives ([`Side::After`]). A *hit* occurs when a call reaches a stage, matches a fault's call
 //! pattern, or submits a message. A [`Subject`] is one row or batch entry in a call.
+//!
+//! The work has two steps. `match_call` finds the stages and the fault targets that a call matches.
+//! `trigger_at` and `trigger_for` then determine the message of each hit, and pass it to `trigger`,
+//! which counts the hit and selects the faults to inject.
 
 use std::fmt;
 use std::sync::Arc;
@@ -210,6 +214,7 @@ impl Triggers {
         triggered
     }
 
+    /// Triggers the faults once for each message in `correlation`, or once if it has no message.
     fn trigger_each(
         &self,
         call: &Call,
@@ -236,6 +241,9 @@ impl Triggers {
 
     /// Triggers the faults for one hit, even if its message is only a guess. A `side` of `None`
     /// selects the faults that follow the stage's own timing.
+    ///
+    /// If the hit is still waiting for an ID, its outcome is stored in the hit's deferred record.
+    /// The correlator checks that outcome when the ID becomes known.
     pub(super) fn trigger_for(
         &self,
         call: &Call,
@@ -243,6 +251,7 @@ impl Triggers {
         side: Option<Side>,
         attribution: HitAttribution,
     ) -> Vec<TriggeredFault> {
+        // Without a deferred record, no later ID can decide a fault that is undecided now.
         let Some(deferred) = attribution.deferred else {
             let (triggered, undecided) =
                 self.trigger(call, hit_point, side, attribution.message.as_ref());
@@ -272,6 +281,7 @@ impl Triggers {
         };
         let is_own_submission = is_api && attribution.presumed.as_ref().is_some_and(is_submitted);
         let presumed = message.is_none() && !is_own_submission;
+        // Without even a guess, the faults that depend on the message are skipped as undecided.
         let Some(message) = message.or(attribution.presumed.clone()) else {
             let (triggered, undecided) = self.trigger(call, hit_point, side, None);
             let state = &mut *self.shared.state();
@@ -280,6 +290,7 @@ impl Triggers {
                 .record_undecided(&mut state.faults, deferred, undecided);
             return triggered;
         };
+        // The message may still be corrected, so remember which faults relied on it.
         let (triggered, _) = self.trigger(call, hit_point, side, Some(&message));
         let targeted = triggered.iter().filter_map(|fault| fault.targeted.clone());
         let injections = targeted.map(|fault| ProvisionalInjection {
@@ -321,6 +332,7 @@ impl Triggers {
             let armed = state.faults.get(id);
             let invocation = call.request.inner().invocation_id();
             match is_targeted {
+                // `acts_on` also counts the hit, so it must run only for a targeted message.
                 Some(true) if armed.acts_on(invocation, message) => {
                     triggered.push(TriggeredFault::new(armed, message, in_flight));
                 }
@@ -338,6 +350,7 @@ impl Triggers {
                 _ => {}
             }
         }
+        // A kill closes the process's gate before its trigger is recorded, under the same lock.
         if let Some(caller) = call.caller.incarnation() {
             for it in &mut triggered {
                 if it.effect == Effect::Signal(Signal::SIGKILL) {
@@ -365,7 +378,9 @@ pub(super) struct Matched {
 pub(super) enum Target {
     /// The call defines a stage that a fault targets.
     Stage(StageHit),
+    /// The call matches the call pattern of a fault.
     Call(NormalizedCall, Vec<Subject>),
+    /// The call is that of a `Point::Exact`. The kind of reply is `None` before the call.
     Exact(NormalizedCall, Option<ReplyKind>),
     Submission,
 }
@@ -453,6 +468,9 @@ impl fmt::Display for HitPoint<'_> {
 }
 
 /// Returns whether a hit counts toward the `times` of `fault`.
+///
+/// Only a `Point::Exact` has conditions: the kind of reply must match, the fault in `after` must
+/// have been triggered, and the call's values must pass the filters `only` and `except`.
 fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: &Call) -> bool {
     let has_triggered = |fault| state.journal.fault_counts(fault).triggered > 0;
     let scope = &state.faults.get(fault).fault.scope;

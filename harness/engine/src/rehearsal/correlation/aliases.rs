@@ -117,6 +117,8 @@ pub(crate) fn contains_id(text: &IdCandidate, id: &str) -> bool {
     !identified_messages(&known, text).is_empty()
 }
 
+/// Returns whether `text` contains `id`. A short ID must not touch a letter or a digit, so that
+/// `M1` is not found in `M12`.
 fn contains_as_word(text: &str, id: &str) -> bool {
     if id.len() >= MIN_UNIQUE_LEN {
         return text.contains(id);

@@ -37,7 +37,10 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Links `value` to `message`, or marks it as shared. Returns whether the link is new.
+    /// Links `value` to `message`. Returns whether the link is new.
+    ///
+    /// If `message` is `None`, or the value is linked to another message, the value becomes
+    /// *shared* instead. It loses its link and never gets another.
     pub(super) fn add(
         &mut self,
         value: String,
@@ -94,6 +97,7 @@ pub(super) fn generated_ids(text: &[u8]) -> Vec<String> {
     };
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     let words = words.flat_map(|word| {
+        // Hyphens separate words, except inside a UUID at the end, as in `job-<UUID>`.
         let tail = &word[word.len().saturating_sub(UUID_LEN)..];
         if is_uuid(tail) {
             vec![tail]

@@ -112,7 +112,9 @@ impl Correlation {
 
 #[derive(Debug)]
 pub(crate) struct PendingCorrelation {
+    /// The subject's own values that are not known IDs yet.
     pub(crate) ids: Vec<IdCandidate>,
+    /// Values from the same transaction or the caller's delivery. Used if `ids` gives no message.
     pub(crate) fallback_ids: Vec<IdCandidate>,
     /// Whether the message may be corrected later, because the subject has no known ID of its own.
     pub(crate) guessed: bool,
@@ -281,6 +283,7 @@ impl Correlator {
 
     /// Correlates one subject of a call, using the rules in the module docs.
     pub(crate) fn correlate(&self, call: &Call, subject: &Subject) -> Correlation {
+        // Apply rules 1 to 3, which use the IDs that are known now.
         let own = self.aliases.messages(&subject.ids);
         let mut messages = self.aliases.messages_of_subject(subject);
         let guessed = own.is_empty();
@@ -291,6 +294,7 @@ impl Correlator {
             let linked = |ids| self.linked_message(&call.dependency, ids);
             messages.extend(linked(&subject.ids).or_else(|| linked(&subject.inherited)));
         }
+        // Collect the unknown values. Any of them may turn out to be an outstanding job ID.
         let outstanding = self.journal.outstanding_messages();
         let unknown = |ids: &[IdCandidate]| -> Vec<IdCandidate> {
             let unknown = |id: &&IdCandidate| {
@@ -315,6 +319,7 @@ impl Correlator {
                 pending: None,
             };
         }
+        // Apply rules 4 to 6 if there is no message yet.
         let presumed = messages
             .is_empty()
             .then(|| self.presume(&call.caller, &ids, &fallback_ids))
@@ -322,6 +327,8 @@ impl Correlator {
         if let Some(message) = &presumed {
             tracing::trace!(call = %call.id, %message, "presumed the message of a call");
         }
+        // Count how many more messages the subject could belong to. Each needs an outstanding job
+        // ID and an unknown value in the subject.
         let others = outstanding.len() - outstanding.intersection(&messages).count();
         // A statement that wrote N rows cannot belong to more than N messages.
         let rows_left = match subject.effect {
@@ -337,6 +344,7 @@ impl Correlator {
             .min(ids.len())
             .saturating_sub(usize::from(guessed))
             .min(rows_left);
+        // The result is final if an own ID gave it and no other message can be added.
         if !guessed && max_extra == 0 {
             return Correlation {
                 messages,
@@ -377,6 +385,7 @@ impl Correlator {
         let is_global = stage.is_some_and(Stage::is_global);
         let all = hit.subjects.iter();
         let has_known_id = |subject: &Subject| !self.aliases.messages(&subject.ids).is_empty();
+        // A row that the same statement already wrote counts again only if it names its message.
         all.filter(|subject| !subject.is_repeated_row || (!is_global && has_known_id(subject)))
             .filter(|subject| is_global || !self.is_unrelated(subject))
             .collect()
@@ -489,6 +498,8 @@ impl Correlator {
         }
     }
 
+    /// Links each of `values` that is not a known ID to `message`. Then uses the new links to
+    /// correlate the queue messages that are still waiting for a message.
     fn link(
         &mut self,
         values: impl Iterator<Item = String>,
@@ -609,7 +620,10 @@ impl Correlator {
     }
 
     /// Records whether a call to an HTTP service contained a known ID. If no call to the service
-    /// ever does, the final report can point out a wrong selector.
+    /// ever does, the final report can point out a wrong selector. `by_id` is true if it did.
+    ///
+    /// A service without an entry in `messages.correlate` has no selector. Its requests without an
+    /// ID are kept for `take_anonymous_request` instead, for as long as they are open.
     pub(crate) fn record_service_call(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
         if !call.request.inner().is_service_request() || call.caller.incarnation().is_none() {
             return;
@@ -793,6 +807,10 @@ impl Correlator {
         }
     }
 
+    /// Updates the deferred record `number` after one of its IDs has become known.
+    ///
+    /// An own ID is certain, so it confirms or replaces the guess. A fallback ID only supplies a
+    /// guess, and only if the record has none.
     fn resolve_one(
         &mut self,
         terminal_stages: &mut TerminalStages,
@@ -844,6 +862,7 @@ impl Correlator {
                 false,
             ));
         }
+        // Check the faults that were injected or skipped while the message was uncertain.
         for ambiguity in deferred
             .injections
             .iter()
@@ -873,7 +892,8 @@ impl Correlator {
         late
     }
 
-    /// Assigns `message` to the next history entry that is waiting in `deferred`.
+    /// Assigns `message` to the next history entry that is waiting in `deferred`. Returns the stage
+    /// hit if it still has to be checked for the faults of `message`.
     fn assign_entry(
         &mut self,
         terminal_stages: &mut TerminalStages,

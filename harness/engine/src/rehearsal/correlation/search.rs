@@ -90,12 +90,17 @@ pub fn rank(matches: Vec<IdMatch>) -> Vec<IdMatch> {
 struct Search<'k> {
     known: &'k KnownIds,
     root: &'k Root,
+    /// How many more values may be inspected.
     budget: usize,
     matches: Vec<IdMatch>,
 }
 
 impl Search<'_> {
     /// Searches `bytes`. `pipeline` lists the selector steps that led from the root to these bytes.
+    ///
+    /// The search stops at the first of these that fits: a whole ID, JSON, or compressed data.
+    /// Other bytes are decoded if possible and also scanned for embedded IDs, because base64, a
+    /// form or a signed value can be recognized only by guessing.
     fn search_bytes(&mut self, bytes: &[u8], pipeline: &mut Vec<PipelineStep>) {
         if self.budget == 0 || pipeline.len() > MAX_DEPTH {
             return;
@@ -217,6 +222,8 @@ impl Search<'_> {
                 }
             }
             Value::String(text) => {
+                // A document that is only a string needs no path, unless the selector would
+                // otherwise be empty.
                 let select = (!path.is_empty() || pipeline.is_empty())
                     .then(|| PipelineStep::Select(path.clone()));
                 self.with_step(pipeline, select, |search, pipeline| {
@@ -277,8 +284,12 @@ impl Search<'_> {
     }
 }
 
-/// Returns whether `id` occurs in `bytes` as more than a part of a longer ID. In binary formats a
-/// letter can follow a string, so letters extend only a number.
+/// Returns whether `id` occurs in `bytes` on its own, and not only as a part of a longer ID.
+///
+/// - A number must have no digit or letter on either side: `123456` is not in `a1234567`.
+/// - Any other ID must not be followed by a digit: `job-12` is not in `job-123`. A letter may
+///   follow, because binary formats put other bytes directly after a string.
+/// - An ID with at least `MIN_UNIQUE_LEN` characters always counts.
 fn is_delimited(bytes: &[u8], id: &str) -> bool {
     let is_number = id.bytes().all(|byte| byte.is_ascii_digit());
     let extends = |byte: &u8| byte.is_ascii_digit() || is_number && byte.is_ascii_alphabetic();

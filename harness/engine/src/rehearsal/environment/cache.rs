@@ -45,7 +45,8 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    /// `format` describes the server.
+    /// Computes the entry's name and takes the shared lock. `format` describes the database server.
+    /// It is part of the name, so that a different server gets a different entry.
     ///
     /// # Errors
     /// Returns the reason why the commands cannot be cached.
@@ -87,7 +88,8 @@ impl Cache {
         })
     }
 
-    /// Returns the entry's data directory and the ID of the run that wrote it.
+    /// Returns the entry's data directory and the ID of the run that wrote it. Returns `None` if
+    /// there is no entry, and an error if the entry is expired, outdated or damaged.
     pub(super) fn find(&self) -> io::Result<Option<(PathBuf, String)>> {
         if !self.entry.exists() {
             return Ok(None);
@@ -225,6 +227,8 @@ impl Inputs {
         })
     }
 
+    /// Returns one digest of the paths and contents of all inputs. Fails if a pattern matches
+    /// no file.
     fn digest(&self) -> io::Result<String> {
         let files = self.words.iter().map(|word| self.root.join(word));
         let mut paths: BTreeSet<PathBuf> = files.filter(|path| path.is_file()).collect();

@@ -125,7 +125,7 @@ impl Environment {
     ) -> Result<Self, EnvironmentError> {
         crate::protocols::check_enabled(&manifest)?;
         let containment = Containment::check(&manifest)?;
-        // The results repeat this, but by then the commands have run.
+        // Warn now. The results repeat the warning, but only after the commands have run.
         if let Some(warning) = containment.warning() {
             report(&format!("warning: {warning}"));
         }
@@ -201,6 +201,8 @@ impl Environment {
         Ok(environment)
     }
 
+    /// Prepares the template databases. Restores them from the cache if possible. Otherwise runs
+    /// the `prepare` commands, and caches the result.
     async fn initialize(
         &mut self,
         no_cache: bool,
@@ -232,7 +234,8 @@ impl Environment {
             // A cache entry is valid only while the files that the commands used stay the same.
             redirects.note_files();
         }
-        // The cache has only databases, whose rows could then refer to objects that are gone.
+        // `has_objects` means that the commands left data outside the databases. The result is then
+        // not cached, because the restored rows could refer to objects that no longer exist.
         let has_objects = self
             .preparation()
             .run(None, &redirects, "prepare.log")

@@ -107,6 +107,11 @@ impl Preparation<'_> {
         command.image.is_some() && self.network.has_containers()
     }
 
+    /// Opens a proxy for each dependency that the commands can reach, through a placeholder or at a
+    /// fixed address, and collects the placeholder values. The proxy leads to the template if the
+    /// dependency has one, and otherwise to a new lease.
+    ///
+    /// The results go into `provided`, so that the caller can release them after an error too.
     async fn provide(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,

@@ -157,6 +157,7 @@ pub(super) struct Redirects {
 
 /// A process or command that is about to start.
 pub(super) struct Member<'a> {
+    /// Whether it runs in a container.
     pub(super) is_isolated: bool,
     pub(super) proxies: &'a BTreeMap<DependencyName, SocketAddr>,
     /// The other ports that the harness has opened for it.
@@ -230,6 +231,8 @@ impl Network {
         self.has_containers
     }
 
+    /// Builds the routes of the process `name`, as listed in the module docs. The order of the
+    /// entries matters, because the first entry for an address wins.
     fn table(&self, name: &str, member: &Member<'_>) -> Table {
         let manifest = &self.manifest;
         let mut table = Table {
@@ -241,7 +244,7 @@ impl Network {
             observer: self.observer.as_ref().map(Observer::address),
             ..Table::new(name)
         };
-        // Another entry may name an implied address, and then has to come first.
+        // Implied addresses are added last, so that an explicit entry for the same address wins.
         let mut implied = Vec::new();
         for (name, proxy) in member.proxies {
             let dependency = &manifest.dependencies[name];
@@ -462,6 +465,10 @@ impl Redirects {
     }
 
     /// Waits until `role` is unlikely to become ready, because the manifest lacks an address.
+    /// Never returns if no such obstacle appears.
+    ///
+    /// There are two obstacles. Either `role` should listen but has bound a port that the harness
+    /// does not know, or any process has connected to an undeclared address.
     pub(super) async fn wait_for_obstacle(&self, role: &RoleName) {
         let observer = self.network.observer.as_ref();
         let process = &self.network.manifest.processes[role];
@@ -472,7 +479,8 @@ impl Redirects {
             Sighting::Bind { role: owner, .. } => {
                 owner == role.as_str() && process.listens && !has_port
             }
-            // This may be another process, which has not started to listen yet.
+            // A connection to `localhost` with HTTP or an unknown protocol is not an obstacle. It
+            // may be meant for another process, which has not started to listen yet.
             Sighting::Connect {
                 address, protocol, ..
             } => {
@@ -505,6 +513,7 @@ impl Redirects {
             else {
                 return false;
             };
+            // A caller that is not a process of the manifest is a command.
             !self
                 .network
                 .manifest

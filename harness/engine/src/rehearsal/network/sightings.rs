@@ -1,4 +1,9 @@
 //! The addresses that processes have used although the manifest does not declare them.
+//!
+//! Each use is a *sighting*. `collect` builds the sightings from the reports of the `containment`
+//! crate, and the `describe_*` functions turn sightings and reports into messages for the user.
+//! During `rehearse init`, undeclared connections go to the `Observer`, which guesses their
+//! protocol from their first bytes.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs;
@@ -154,6 +159,8 @@ fn classify(start: &[u8]) -> Opening {
     })
 }
 
+/// Guesses the protocol of a connection. Recognized first bytes decide. If they are encrypted or
+/// missing, the host name or a well-known port decides. TLS to any other address counts as HTTP.
 fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> {
     let by_address = match address.port {
         _ if address.host.starts_with("sqs.") => Some("sqs"),
@@ -268,8 +275,9 @@ fn advise_declaration(address: &str, protocol: &str) -> String {
     )
 }
 
-/// The placeholder of a service leads to a proxy that ends with its command, so a URL that the command
-/// has stored leads nowhere.
+/// Returns a hint if the manifest passes the URL of a service to a command. That URL points to a
+/// proxy that closes when the command ends. If the command stores the URL, a process that uses it
+/// later is refused.
 fn advise_on_stored_url(manifest: &Manifest) -> Option<String> {
     let service = manifest.dependencies.keys().find(|name| {
         let mut commands = manifest.prepare.iter().chain(manifest.messages.commands());
@@ -299,6 +307,8 @@ pub(super) fn describe_refusals(
         if !is_new {
             return None;
         }
+        // The advice depends on who listens at the address: several declared processes, one
+        // process whose port is not declared, or no process of the system.
         let listener = sightings.iter().find_map(|other| match other {
             Sighting::Bind { role, port } => {
                 let names = [format!("localhost:{port}"), format!("{role}:{port}")];

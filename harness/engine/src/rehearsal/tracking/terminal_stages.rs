@@ -69,6 +69,7 @@ impl TerminalStages {
         candidates: Vec<Option<MessageName>>,
     ) -> Vec<Option<MessageName>> {
         let manifest = Arc::clone(&self.manifest);
+        // A replay lets a message finish once more, so forget that it has finished.
         if manifest.replay.as_ref() == Some(stage) {
             for message in candidates.iter().flatten() {
                 for terminal in manifest.terminal.values() {
@@ -120,8 +121,11 @@ impl TerminalStages {
             .insert((dependency.clone(), key.to_owned()));
     }
 
-    /// Records a write to a terminal state, and returns whether it only repeats the last one of `message`.
-    /// It does so if the write is idempotent, or if the service has honored the call's idempotency key.
+    /// Records a write to a terminal state, and returns whether it only repeats the last finishing
+    /// write of `message`. A repeat has the same stage, and one of these properties:
+    ///
+    /// - Both writes are idempotent and leave the same stored data.
+    /// - A header of the call has an idempotency key that the service has deduplicated.
     pub(crate) fn record_and_check_repeat(
         &mut self,
         call: &Call,

@@ -93,6 +93,7 @@ keys! {
     }
 }
 
+/// Reads one entry of `routes`. `stub` is whether the harness itself answers the requests.
 fn read_route<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -118,6 +119,8 @@ fn read_route<'n>(
             let by_method = on
                 .as_ref()
                 .is_none_or(|(method, _)| is_write_by_default(method, store == Some(true)));
+            // Only a write can be deduplicated. `write` is `Some(None)` if that key is absent, and
+            // the default for the method then applies.
             if write.is_some_and(|write| !write.unwrap_or(by_method)) {
                 table.reject(
                     cx,
@@ -140,6 +143,8 @@ fn read_route<'n>(
     let group = group?;
     let key_header = key_header?;
     let replies = replies?;
+    // A reply with `body: message` must know which message to return. The route therefore needs an
+    // ID in its path, or a `job` selector.
     let has_id_in_path = path
         .split('/')
         .any(|part| matches!(part, "{message}" | "{job}"));

@@ -16,6 +16,8 @@ pub(super) fn read_kafka<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     let config = KafkaConfig {
         queues: read_queues(cx, table, read_queue)?,
     };
+    // No two queues may have the same topic and group. If two do, the lookup finds the same queue
+    // for both.
     for (second, queue) in &config.queues {
         let first = config.queue_for(&queue.topic, queue.group.as_deref())?;
         if first != second {

@@ -289,6 +289,8 @@ keys! {
     }
 }
 
+/// Reads one dependency. A reader that returns `None` has already reported its problem. Most
+/// results are unwrapped only at the end, so that all problems are reported at once.
 fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Dependency> {
     let table = Table::read(
         cx,
@@ -336,6 +338,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     reject_other_protocol_keys(cx, &table, protocol);
     let config = read_config(cx, &table, protocol, written);
     let uses = table.text(cx, DependencyKeys::USES);
+    // `presets::expand` has already loaded the preset, so `uses` is only validated here.
     let preset = cx.libraries.remove(name).map(|(library, span)| UsedPreset {
         library,
         line: cx.source.locate(span).line,

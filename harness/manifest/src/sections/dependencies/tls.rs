@@ -79,6 +79,8 @@ pub(crate) fn read_tls<'n>(
     Some(options)
 }
 
+/// Decides how to verify the certificate of the server at `url`, and rejects the TLS options that
+/// the proxies cannot support. The `ca` key overrides a certificate file that the URL names.
 fn read_verification<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,

@@ -15,6 +15,8 @@ use sqlx::postgres::PgConnection;
 
 use super::catalog::Object;
 
+/// Selects the name and the `Counter` of each sequence that may be a counter. It leaves out those
+/// that cache values, belong to a column or are used in a column's default.
 const SEQUENCES_SQL: &str = "select \
     case schemaname when 'public' then '' else schemaname || '.' end || sequencename, \
     coalesce(last_value * sign, unused), unused, step from pg_sequences, \
@@ -134,7 +136,9 @@ impl Counters {
                 .flat_map(|row| row.split(|c: char| !c.is_ascii_digit()));
             let numbers = words.filter_map(|word| word.parse::<i64>().ok());
             let mut numbers = numbers.flat_map(|number| [number, -number]);
-            // A client may take the numbers on either side of a value as a block of IDs.
+            // Skip a sequence that was not used, or that is an ID generator because a row has one
+            // of its new values. A client may take the numbers on either side of a value as a block
+            // of IDs, so the range extends to the next value.
             let end = last.saturating_add(step);
             if last == first || numbers.any(|number| first < number && number < end) {
                 return None;

@@ -135,6 +135,7 @@ impl Routes {
             .filter(|stub_route| stub_route.route.store)
             .map(|stub_route| stub_route.route.path.clone())
             .collect();
+        // A route also uses the store if it shares its keys with a route that has `store`.
         for stub_route in &mut routes {
             let path = &stub_route.route.path;
             let is_stored = store_paths
@@ -167,6 +168,8 @@ impl Routes {
                     .as_ref()
                     .and_then(|header| lookup_header(&request.headers, header.as_str()))
                     .filter(|key| !key.is_empty());
+                // Only writes are deduplicated: by their idempotency key if they have one, and
+                // otherwise against the latest writes.
                 match key {
                     _ if !outcome.is_write => outcome,
                     Some(key) => self.keys.deduplicate(key, request, outcome),
@@ -201,6 +204,8 @@ impl Routes {
         self.keys.forget(is_match)
     }
 
+    /// Finds the IDs in a request that matches `stub_route`, and builds the route's next reply. If
+    /// there is no content to return, the reply is 404. The caller checks for a repeated write.
     fn apply_route(
         &self,
         stub_route: &StubRoute,

@@ -65,6 +65,8 @@ impl Removed {
         queue: &str,
         text: &Bytes,
     ) -> Option<u64> {
+        // There are three ways to match. First, the request removes the same text from a processing
+        // key. An element that already has a push in progress cannot be pushed again.
         let is_unpushed = |number: &u64| elements[*number].pushing.is_none();
         let equal = self.by_text.get_mut(text).and_then(|equal| {
             while equal.front().is_some_and(|number| !is_unpushed(number)) {
@@ -72,13 +74,14 @@ impl Removed {
             }
             equal.front().copied()
         });
-        // A worker may modify an element before pushing it back, so also look for its member name
-        // in `text`.
+        // Second, a worker may modify an element before pushing it back to the same queue, so also
+        // look for its member name in `text`.
         let named = self.aliases.all(text);
         let rewritten = named
             .filter(|(_, name)| *name == text || appears_in(name, text))
             .map(|(alias, _)| self.aliased[&alias])
             .find(|number| is_unpushed(number) && elements[*number].queue == queue);
+        // Third, the request removes `text`, and an element with that text waits in another queue.
         let others = self.queues.iter().filter(|other| *other != queue);
         let waiting = others.map(|other| IndexKey::ReadyWithText(other.clone(), text.clone()));
         let moved = self.names.contains(text).then(|| elements.first(waiting));

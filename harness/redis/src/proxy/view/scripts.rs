@@ -40,7 +40,9 @@ pub(super) fn difference<'m, K: Eq + Hash>(
 }
 
 /// Removes and returns the member of `altered` that represents an element that a script popped from
-/// `queue`. If the script popped only that element, the member does not have to resemble it.
+/// `queue`. The member must be in one of the queue's `processing` keys, and its name or value must
+/// be a copy of `element`. If the script popped only that element and `altered` has only one
+/// member, the member does not have to resemble it.
 pub(super) fn take_copy<'m>(
     altered: &mut Vec<&'m Member>,
     (queue, element): (&RedisQueue, &[u8]),

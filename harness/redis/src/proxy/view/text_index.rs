@@ -51,6 +51,7 @@ pub(super) struct TextIndex {
     by_number: FxHashMap<u64, Bytes>,
     /// The texts that are scanned linearly instead of being indexed by word.
     unindexed: BTreeSet<u64>,
+    /// Maps a word hash to the numbers of all indexed texts that have the word.
     by_word: Index<u64, u64>,
     /// Maps a word hash to text numbers. Each text is listed only under its rarest word, chosen at
     /// insertion.
@@ -108,7 +109,9 @@ impl TextIndex {
         let mut sets = vec![&self.unindexed];
         if self.by_number.len() > self.unindexed.len() {
             let words = words(other);
+            // A text that contains `other` has all of its words, so the rarest one is enough.
             sets.extend(self.rarest(&words).map(|word| self.by_word.get(&word)));
+            // A text that `other` contains is listed in `by_rarest` under a word of `other`.
             sets.extend(words.iter().map(|word| self.by_rarest.get(word)));
         }
         sets

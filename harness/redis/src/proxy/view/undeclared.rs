@@ -55,6 +55,7 @@ impl UndeclaredKeys {
             | "BLMOVE" | "RPOPLPUSH" | "BRPOPLPUSH" => (&mut self.lists, command.keys()),
             _ => return,
         };
+        // The destination of a move counts only if the source is a declared queue.
         if move_endpoints(command).is_some_and(|(from, _)| !is_queue(&from)) {
             keys.truncate(1);
         }
@@ -85,10 +86,11 @@ impl UndeclaredKeys {
         let is_bare_id = member
             .iter()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-_:.".contains(byte));
+        // A score that is not in the future counts only if the key is a known schedule.
         if is_bare_id || seconds <= 0 && !self.schedules.contains(key) || !self.is_job(member) {
             return None;
         }
-        // The proxy does not see a `ZADD` inside a script.
+        // Remember the key here too, because `record_command` does not see a `ZADD` in a script.
         self.schedules.insert(key.clone());
         Some(seconds)
     }

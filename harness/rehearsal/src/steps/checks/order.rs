@@ -18,6 +18,8 @@ struct Used<'a> {
 /// An error and its help.
 type Mistake = (&'static str, &'static str);
 
+/// Returns at most one issue for each step. `steps` holds the expression and the arguments of each
+/// step of `scenario`.
 pub(in crate::steps) fn check(
     definitions: &[StepDefinition],
     scenario: &Scenario,
@@ -65,6 +67,8 @@ impl Used<'_> {
         self.definition.category == category
     }
 
+    /// Finds a value with which the step checks nothing: a search for empty text, a count of 0, or
+    /// a limit of 100% or more.
     fn is_vacuous(&self) -> Option<Mistake> {
         let expression = self.definition.expression.as_str();
         let values = self.arguments.values();
@@ -84,6 +88,8 @@ impl Used<'_> {
         ))
     }
 
+    /// Finds an assertion about messages or totals that precedes the first submission, or a step
+    /// that ends a fault before any step has started one.
     fn is_too_early(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
         let definition = self.definition;
         let has = |steps: &[Self], category| steps.iter().any(|step| step.is(category));
@@ -105,6 +111,7 @@ impl Used<'_> {
             && definition.kind == StepKind::When
             && !definition.expression.ends_with("is started");
         let is_outage = |step: &Self| step.definition.expression.contains("{dependency}");
+        // The end of an outage needs an outage of the same dependency. Otherwise any fault will do.
         let is_its_fault = |step: &Self| {
             step.is(StepCategory::Fault)
                 && (!is_outage(self)
@@ -143,6 +150,8 @@ impl Used<'_> {
             .find(|message| unsubmitted.contains(*message))
     }
 
+    /// Finds a `Given` step that follows a submission and comes too late: it sets up the system, or
+    /// it sets a fault only for messages that are already submitted.
     fn is_too_late(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
         let definition = self.definition;
         let submissions = || {
