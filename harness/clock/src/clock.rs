@@ -23,6 +23,7 @@ use crate::members::{Members, Recipient};
 use crate::obstacle::Obstacle;
 use crate::pace::Step;
 use crate::table::{Table, Wait, cpu_time, wake};
+use crate::timeouts::ExpiredWaits;
 use crate::timers::Timers;
 
 /// A longer wait always ends on time. It may be a timeout or a heartbeat. Only shorter ones, which
@@ -92,6 +93,7 @@ pub struct Clock {
     holds: AtomicUsize,
     timers: Timers,
     members: Mutex<Members>,
+    expired: Mutex<ExpiredWaits>,
     obstacle: OnceLock<Obstacle>,
 }
 
@@ -133,6 +135,7 @@ impl Clock {
             holds: AtomicUsize::new(0),
             timers: Timers::default(),
             members: Mutex::default(),
+            expired: Mutex::default(),
             obstacle: OnceLock::new(),
         })
     }
@@ -229,6 +232,10 @@ impl Clock {
         result.map_err(|error| self.obstacle.get_or_init(|| error).clone())
     }
 
+    fn expired(&self) -> MutexGuard<'_, ExpiredWaits> {
+        self.expired.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn members(&self) -> MutexGuard<'_, Members> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -272,7 +279,7 @@ struct Skipping<'a> {
     refreshed_until: Option<Duration>,
     /// See [`System::idle_databases`].
     idle_databases: Vec<i32>,
-    /// Whether nothing has run during the pause before a [`LONG_STEP`].
+    /// Whether nothing has run during the pause before a step that could end a timeout.
     is_confirmed: bool,
     /// The number of those pauses since the last step.
     confirmations: u8,
@@ -290,9 +297,9 @@ impl Skipping<'_> {
         // The real time and the CPU time at which the current turn began.
         let mut turn = (Instant::now(), clock.members().cpu);
         loop {
-            // The first yield notices new bytes, the second handles them, and the third handles
-            // what the harness has sent to itself, such as a request to a stub.
-            for _ in 0..3 {
+            // Each yield polls the sockets, but Tokio runs the tasks that this wakes only during the
+            // next one. Three rounds of tasks accept a connection, read its request and forward it.
+            for _ in 0..4 {
                 tokio::task::yield_now().await;
             }
             // Most looks find a poll in progress, which the CPU times alone show at far less cost.
@@ -406,8 +413,10 @@ impl Skipping<'_> {
     /// Moves the clock by `step`, but at most by `max_step`. Before a long step, it may only pause.
     async fn step(&mut self, step: Step, max_step: Duration) {
         let now = self.clock.table.now();
-        let waits = self.waits().into_iter();
-        let waits = waits.map(|wait| (wait.deadline.saturating_sub(now), wait.length));
+        let of_processes = self.waits();
+        let waits = of_processes
+            .iter()
+            .map(|wait| (wait.deadline.saturating_sub(now), wait.length));
         let waits = waits.chain(self.clock.timers.waits(self.clock.now()));
         self.is_exact = step == Step::EXACT;
         let step = match step {
@@ -415,14 +424,21 @@ impl Skipping<'_> {
             Step::Leap(length) => length,
         };
         let step = step.min(max_step);
+        let expiring: Vec<Duration> = of_processes
+            .iter()
+            .filter(|wait| wait.length > MAX_LATE_WAIT && wait.deadline <= now + step)
+            .map(|wait| wait.length)
+            .collect();
+        let is_risky = step >= LONG_STEP || !self.clock.expired().are_known(&expiring);
         // Return without a step, so that `run` checks the threads again after the pause.
-        if step >= LONG_STEP && !self.is_confirmed && self.confirmations < MAX_CONFIRMATIONS {
+        if is_risky && !self.is_confirmed && self.confirmations < MAX_CONFIRMATIONS {
             self.is_confirmed = true;
             self.confirmations += 1;
             return tokio::time::sleep(CONFIRMATION).await;
         }
         self.is_confirmed = false;
         self.confirmations = 0;
+        self.clock.expired().record(&expiring);
         self.clock.table.advance(step);
         self.clock.timers.on_step();
         for process in self.clock.members().go_processes() {

@@ -19,6 +19,7 @@ mod pace;
 mod table;
 mod thread;
 mod time;
+mod timeouts;
 mod timers;
 
 pub use clock::{Clock, Hold, System};
