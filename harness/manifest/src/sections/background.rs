@@ -59,6 +59,10 @@ const CALL_KEYS: &[&str] = &[
     BackgroundKeys::ACTION,
     BackgroundKeys::QUEUE,
     BackgroundKeys::REQUEST,
+    BackgroundKeys::ROW,
+    BackgroundKeys::BECOMES,
+    BackgroundKeys::COMMAND,
+    BackgroundKeys::KEY,
 ];
 
 /// The `background` section.
