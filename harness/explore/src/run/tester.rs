@@ -36,6 +36,71 @@ const MAX_ATTEMPTS: u32 = 3;
 /// this multiple of the time in which it computes.
 const SPARE_PER_CORE: usize = 4;
 
+/// A reason to run a test again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Retry {
+    /// The crash point was not reached.
+    Missed,
+    /// No other job ran during a race. By chance, the held process may have prefetched the second
+    /// message or timed out.
+    Unopposed,
+    /// The test has passed, but the killed process has left a key behind. That can be a lock which
+    /// turns later work away, so the next attempt also submits a follow-up message.
+    FollowUp,
+}
+
+impl Retry {
+    fn needed_by(trial: &Trial<'_>, test: &TestCase, result: &TrialResult) -> Option<Self> {
+        let mark = result.assessment.mark();
+        if mark == Mark::Unreached && !result.is_reached {
+            return Some(Self::Missed);
+        }
+        // A server that takes no second request, such as gunicorn by default, never will.
+        let is_server = trial.flow.servers.iter().any(|role| {
+            role.as_str() == test.site.owner()
+                && trial.context.manifest().processes[role].consumes.is_empty()
+        });
+        let mut reasons = result.assessment.reasons().iter();
+        let is_incomplete = reasons.any(|reason| reason.id == ReasonId::FaultIncomplete);
+        if test.fault == FaultKind::Race && is_incomplete && !is_server && !mark.is_failure() {
+            return Some(Self::Unopposed);
+        }
+        let mut notes = result.comparison.notes.iter();
+        let has_leftover_key = notes.any(|note| note.kind == DifferenceKind::Unexpected);
+        let has_survived_kill = mark == Mark::Survived && test.fault.stops_process() && !test.every;
+        (has_survived_kill && has_leftover_key && !trial.forces_follow_up).then_some(Self::FollowUp)
+    }
+
+    /// A follow-up is always allowed, because the pass is unproven without it. It is needed at most once.
+    fn is_allowed_after(self, attempt: u32) -> bool {
+        self == Self::FollowUp || attempt < MAX_ATTEMPTS
+    }
+}
+
+/// Returns whether every run of `test` must reach its crash point, so that a miss is inconclusive. With
+/// one message, all runs make the same calls. But a poll without a timeout never gets its empty reply.
+fn must_be_reached(test: &TestCase, context: &Context) -> bool {
+    let is_endless_poll = test.site.crash_point().is_some_and(|point| {
+        point.phase == Phase::Idle
+            && point.reply == Some(ReplyKind::Empty)
+            && context
+                .routine()
+                .is_endless_poll(&point.process, &point.call)
+    });
+    !is_endless_poll && test.messages == 1 && test.then.is_none()
+}
+
+/// Says which equivalent point `attempted` has used in place of that of `test`, if any.
+fn substitution_note(test: &TestCase, attempted: &TestCase) -> Option<String> {
+    // `merged` has the description of each point in `equivalents`.
+    let mut equivalents = test.equivalents.iter().zip(&test.merged);
+    let (_, location) =
+        equivalents.find(|(point, _)| attempted.site.crash_point() == Some(point))?;
+    Some(format!(
+        "the call was not made, so the equivalent point {location} was used"
+    ))
+}
+
 /// Each thread has a clone, and all clones share what they learn.
 #[derive(Clone)]
 pub(crate) struct Tester {
@@ -285,6 +350,10 @@ impl Tester {
     }
 
     /// Runs one test, and confirms its result if a shortcut may have caused it.
+    ///
+    /// The first run is fast: it forks processes and leaps over time. The confirmation starts fresh
+    /// processes and steps through time, which is slow only because a sweeper needs its turns. So it
+    /// may leap too if the system has no sweeper.
     fn test(
         &self,
         test: &TestCase,
@@ -293,10 +362,10 @@ impl Tester {
     ) -> Result<Outcome, RehearsalError> {
         let started = now();
         let (outcome, shortcut) = self.attempt(test, &self.behavior.context, inspect, slot)?;
-        // If a leap may have caused the result, another leap cannot confirm it.
+        // `Decisive` means that the state changed across a leap. Another leap cannot confirm that.
         let could_leap = outcome.awaited_sweeper && shortcut != Shortcut::Decisive;
         let rerun = || {
-            // The confirmation takes longer than the test did.
+            // The confirmation takes longer than the test did, so show the damage now, as unconfirmed.
             if outcome.mark.is_failure() && !outcome.differences.is_empty() {
                 // The receiver is gone only if the run is over.
                 let _ = self.suspicions.send(Suspicion {
@@ -324,7 +393,8 @@ impl Tester {
         Ok(outcome)
     }
 
-    /// The first call runs a control, for which the others wait.
+    /// Returns whether the system has no periodic task that could repair a state. The first call
+    /// runs a control to find that out, and the others wait for it.
     fn has_no_sweeper(&self, slot: &Slot) -> bool {
         *self.has_no_sweeper.get_or_init(|| {
             let mut workloads = self.behavior.baseline.workloads.values();
@@ -357,7 +427,7 @@ impl Tester {
         }
     }
 
-    /// Runs one test, and repeats it if its fault did not take effect.
+    /// Runs one test, and repeats it as long as there is a [`Retry`] reason.
     fn attempt(
         &self,
         test: &TestCase,
@@ -371,11 +441,11 @@ impl Tester {
             Err(error) => return Ok((without_controls(test, error), Shortcut::None)),
         };
         let planned = &self.traces_of(test).all_messages;
+        // An inspected test keeps its only deployment. A second fault often lies on a path that
+        // recovery does not take, so its absence is normal and not worth another attempt.
+        let may_retry = inspect.is_none() && test.then.is_none();
         let mut attempted = test.clone();
         let mut forces_follow_up = false;
-        // There are three reasons for another attempt: the crash point was not reached
-        // (`is_missed`), no rival ran during a race (`is_unopposed`), or a pass has to be checked
-        // with a follow-up message (`needs_follow_up`).
         for attempt in 1.. {
             let name = format!("{}-{attempt}", test.id());
             let mut trial = self.trial(workload, Some(&attempted), name.clone());
@@ -392,63 +462,28 @@ impl Tester {
                 }
                 result => result?,
             };
-            let mark = result.assessment.mark();
-            let is_missed = mark == Mark::Unreached && !result.is_reached;
-            // By chance, the held process may have prefetched the second message or timed out.
-            let mut reasons = result.assessment.reasons().iter();
-            // A server that takes no second request, such as gunicorn by default, never will.
-            let is_server = trial.flow.servers.iter().any(|role| {
-                role.as_str() == test.site.owner()
-                    && context.manifest().processes[role].consumes.is_empty()
-            });
-            let is_unopposed = test.fault == FaultKind::Race
-                && !is_server
-                && !mark.is_failure()
-                && reasons.any(|reason| reason.id == ReasonId::FaultIncomplete);
-            // A key that a killed process leaves behind can be a lock that turns later work away.
-            let needs_follow_up = !forces_follow_up
-                && mark == Mark::Survived
-                && test.fault.stops_process()
-                && !test.every
-                && result
-                    .comparison
-                    .notes
-                    .iter()
-                    .any(|note| note.kind == DifferenceKind::Unexpected);
-            forces_follow_up |= needs_follow_up;
-            // A second fault often lies on a path that recovery takes only sometimes.
-            let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
-            if !(is_missed || is_unopposed || needs_follow_up) || is_last {
-                let shortcut = match result.shortcut {
-                    Shortcut::None if has_forked => Shortcut::Forked,
-                    shortcut => shortcut,
-                };
-                let mut outcome = self.outcome(test, result);
-                outcome.attempts = attempt;
-                // With one message, every run must make the same calls. But a poll without a timeout
-                // never gets its empty reply.
-                let is_endless_poll = test.site.crash_point().is_some_and(|point| {
-                    point.phase == Phase::Idle
-                        && point.reply == Some(ReplyKind::Empty)
-                        && context
-                            .routine()
-                            .is_endless_poll(&point.process, &point.call)
-                });
-                if is_missed && !is_endless_poll && test.messages == 1 && test.then.is_none() {
-                    outcome.mark = Mark::Inconclusive;
+            let reason = Retry::needed_by(&trial, test, &result);
+            match reason.filter(|reason| may_retry && reason.is_allowed_after(attempt)) {
+                None => {
+                    let shortcut = match result.shortcut {
+                        Shortcut::None if has_forked => Shortcut::Forked,
+                        shortcut => shortcut,
+                    };
+                    let mut outcome = self.outcome(test, result);
+                    outcome.attempts = attempt;
+                    outcome.notes.extend(substitution_note(test, &attempted));
+                    if reason == Some(Retry::Missed) && must_be_reached(test, context) {
+                        outcome.mark = Mark::Inconclusive;
+                    }
+                    return Ok((outcome, shortcut));
                 }
-                let mut equivalents = test.equivalents.iter().zip(&test.merged);
-                let used =
-                    equivalents.find(|(point, _)| attempted.site.crash_point() == Some(point));
-                outcome.notes.extend(used.map(|(_, location)| {
-                    format!("the call was not made, so the equivalent point {location} was used")
-                }));
-                return Ok((outcome, shortcut));
-            }
-            if let Some(point) = substitute(test, planned, &result.trace)
-                && is_missed
-            {
-                attempted.site = Site::Call(point.clone());
+                Some(Retry::Missed) => {
+                    if let Some(point) = substitute(test, planned, &result.trace) {
+                        attempted.site = Site::Call(point.clone());
+                    }
+                }
+                Some(Retry::Unopposed) => {}
+                Some(Retry::FollowUp) => forces_follow_up = true,
             }
             if request.keep != Keep::All {
                 let _ = fs::remove_dir_all(request.directory.join(name));
@@ -544,5 +579,12 @@ mod tests {
         assert_eq!(spare_slots(1, 16), 0);
         assert_eq!(spare_slots(2, 16), 8);
         assert_eq!(spare_slots(16, 2), 8);
+    }
+
+    #[test]
+    fn a_follow_up_does_not_count_against_the_attempts() {
+        assert!(Retry::Missed.is_allowed_after(MAX_ATTEMPTS - 1));
+        assert!(!Retry::Missed.is_allowed_after(MAX_ATTEMPTS));
+        assert!(Retry::FollowUp.is_allowed_after(MAX_ATTEMPTS));
     }
 }
