@@ -16,7 +16,7 @@ Examples:
 
 pub(super) const EXPLORE: &str = "\
 Examples:
-  rehearse explore                               Kill each process at every crash point
+  rehearse explore                               Test for races, crashes and errors
   rehearse explore --fault all --process worker  Inject every kind of fault into one process
   rehearse explore --depth 2 --for 10m           Also test pairs of faults; stop after 10 minutes";
 
