@@ -7,7 +7,6 @@ Feature: Retrying failed attempts
   Scenario: a crash after recording an attempt leads to a second attempt (K1)
     Given the message M1
     And 2 instances of the worker run
-    And the visibility timeout is 2
     And the worker is killed at attempt-recorded of M1 once
     When M1 is submitted
     Then the totals are
