@@ -222,7 +222,7 @@ impl Search<'_> {
                 }
             }
             Value::String(text) => {
-                // A document that is only a string needs no path, unless the selector would
+                // JSON that is only a string needs no path, unless the selector would
                 // otherwise be empty.
                 let select = (!path.is_empty() || pipeline.is_empty())
                     .then(|| PipelineStep::Select(path.clone()));
