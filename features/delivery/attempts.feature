@@ -7,6 +7,8 @@ Feature: Retrying failed attempts
   Scenario: a crash after recording an attempt leads to a second attempt (K1)
     Given the message M1
     And 2 instances of the worker run
+    # A worker that missed the crash would leave the message, and get it a third time after this.
+    And the visibility timeout is 10
     And the worker is killed at attempt-recorded of M1 once
     When M1 is submitted
     Then the totals are
