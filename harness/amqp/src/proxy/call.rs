@@ -6,11 +6,11 @@
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
-use rehearsal_proxy::call::{Item, ProtocolRequest, ProtocolResponse, QueueEffect};
+use rehearsal_proxy::call::{Item, PollKind, ProtocolRequest, ProtocolResponse, QueueEffect};
 use rehearsal_proxy::intercept::{Reply, Request};
 
 use super::errors::is_error;
-use super::method::{self, CONSUME, PUBLISH};
+use super::method::{self, CONSUME, DELIVER, PUBLISH};
 
 /// The maximum number of payload bytes kept for display.
 const MAX_PAYLOAD_LEN: usize = 16 * 1024;
@@ -100,6 +100,14 @@ impl AmqpReply {
 }
 
 impl ProtocolRequest for AmqpRequest {
+    fn poll_kind(&self) -> PollKind {
+        if self.method == DELIVER {
+            PollKind::Push
+        } else {
+            PollKind::Request
+        }
+    }
+
     fn describe(&self) -> String {
         match self.queue() {
             Some(queue) => format!("{} {queue}", self.method),

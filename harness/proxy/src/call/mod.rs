@@ -23,7 +23,7 @@ pub use self::confirmed::{Attribute, ConfirmedEffect, MessageContent, QueueMessa
 pub use self::correlate::{CallContext, Correlate, QueueNames, subjects_from_ids};
 pub use self::queue::{Item, QueueEffect};
 pub use self::reply::{Conflict, DurableStatement, ProtocolResponse, Reply};
-pub use self::request::{ProtocolRequest, Request};
+pub use self::request::{PollKind, ProtocolRequest, Request};
 pub use self::subject::is_distinctive;
 pub use self::subject::{Effect, IdCandidate, Subject};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};

@@ -30,6 +30,17 @@ impl Request {
     }
 }
 
+/// How a call that can deliver a message comes about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PollKind {
+    /// The consumer asks for a message.
+    Request,
+    /// The consumer runs a script that names the queue. It may also be the library's upkeep.
+    Script,
+    /// The broker sends a message that it has already assigned to the consumer.
+    Push,
+}
+
 /// A parsed, protocol-specific request.
 pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Returns a one-line description of the request.
@@ -101,6 +112,11 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Returns whether the client always waits for a reply before it continues.
     fn is_awaited(&self) -> bool {
         true
+    }
+
+    /// Returns how the request polls its [`Correlate::polled_queues`].
+    fn poll_kind(&self) -> PollKind {
+        PollKind::Request
     }
 
     /// Returns the first Kafka partition that the request uses.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
 use rehearsal_manifest::protocol::redis::KeyPattern;
-use rehearsal_proxy::call::{ProtocolRequest, ProtocolResponse};
+use rehearsal_proxy::call::{PollKind, ProtocolRequest, ProtocolResponse};
 use rehearsal_proxy::intercept::{Reply, Request};
 use rehearsal_proxy::protocol::{INJECTED_ERROR_TEXT, truncate_line};
 
@@ -101,6 +101,14 @@ impl RedisReply {
 }
 
 impl ProtocolRequest for RedisRequest {
+    fn poll_kind(&self) -> PollKind {
+        if self.commands.iter().any(Command::is_script) {
+            PollKind::Script
+        } else {
+            PollKind::Request
+        }
+    }
+
     fn takes_permanent_lock(&self) -> bool {
         self.commands
             .iter()

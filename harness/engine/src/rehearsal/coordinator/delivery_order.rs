@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, Incarnation};
+use rehearsal_proxy::call::PollKind;
 use rehearsal_proxy::intercept::Call;
 use tokio::time::{Instant, sleep};
 
@@ -62,8 +63,8 @@ struct GateState {
     uncommitted: HashSet<ConnectionId>,
     /// The calls whose delivery has gone through the gate.
     passed: HashSet<CallId>,
-    /// When each process last got a message.
-    delivered: HashMap<Incarnation, Instant>,
+    /// When and how each process last got a message.
+    delivered: HashMap<Incarnation, (Instant, PollKind)>,
     /// The process whose call a test holds.
     held: Option<Incarnation>,
     held_since: Option<Instant>,
@@ -165,13 +166,20 @@ impl GateState {
         !(self.is_withholding || must_wait)
     }
 
-    fn may_poll(&self, process: &Incarnation, now: Instant) -> bool {
+    fn may_poll(&self, process: &Incarnation, kind: PollKind, now: Instant) -> bool {
+        let delivered = self.delivered.get(process);
+        let asks_for_more = match kind {
+            PollKind::Request => true,
+            // If the process gets its jobs without a script, its scripts are upkeep. A delay would
+            // also hold the heartbeats behind them, and let a lease expire.
+            PollKind::Script => delivered.is_none_or(|(_, usual)| *usual == PollKind::Script),
+            // No other instance can get this message any more. A delay would only keep a second
+            // thread out of the race, and hold the connection's confirms (`spring-amqp`).
+            PollKind::Push => false,
+        };
         let is_busy = self.held.as_ref() == Some(process)
-            || self
-                .delivered
-                .get(process)
-                .is_some_and(|at| now - *at < POLL_PAUSE);
-        !(self.order == DeliveryOrder::Spread && is_busy)
+            || delivered.is_some_and(|(at, _)| now - *at < POLL_PAUSE);
+        !(self.order == DeliveryOrder::Spread && is_busy && asks_for_more)
     }
 }
 
@@ -270,7 +278,8 @@ impl DeliveryGate {
                     // cannot both find the system quiet.
                     state.passed.insert(call.id);
                     state.last_work = Some(now);
-                    state.delivered.insert(process.clone(), now);
+                    let kind = call.request.inner().poll_kind();
+                    state.delivered.insert(process.clone(), (now, kind));
                     return;
                 }
             }
@@ -280,8 +289,14 @@ impl DeliveryGate {
 
     /// Waits until `process` may ask for more messages. `is_concurrent` is whether it runs several
     /// jobs at once, in which case `MAX_SHARED_WAIT` limits the wait.
-    pub(super) async fn wait_to_poll(&self, process: &Incarnation, is_concurrent: bool) {
-        while !self.state().may_poll(process, Instant::now()) {
+    pub(super) async fn wait_to_poll(
+        &self,
+        process: &Incarnation,
+        call: &Call,
+        is_concurrent: bool,
+    ) {
+        let kind = call.request.inner().poll_kind();
+        while !self.state().may_poll(process, kind, Instant::now()) {
             if is_concurrent
                 && self
                     .state()
@@ -362,13 +377,31 @@ mod tests {
         let now = Instant::now();
         let mut state = GateState {
             order: DeliveryOrder::Spread,
-            delivered: [(worker(1), now)].into(),
+            delivered: [(worker(1), (now, PollKind::Request))].into(),
             ..GateState::default()
         };
-        assert!(!state.may_poll(&worker(1), now));
-        assert!(state.may_poll(&worker(2), now));
-        assert!(state.may_poll(&worker(1), now + POLL_PAUSE));
+        assert!(!state.may_poll(&worker(1), PollKind::Request, now));
+        assert!(state.may_poll(&worker(2), PollKind::Request, now));
+        assert!(state.may_poll(&worker(1), PollKind::Request, now + POLL_PAUSE));
         state.held = Some(worker(1));
-        assert!(!state.may_poll(&worker(1), now + POLL_PAUSE));
+        assert!(!state.may_poll(&worker(1), PollKind::Request, now + POLL_PAUSE));
+    }
+
+    #[test]
+    fn pushed_messages_and_upkeep_reach_a_held_process() {
+        let now = Instant::now();
+        let may_poll = |usual, kind| {
+            let state = GateState {
+                order: DeliveryOrder::Spread,
+                delivered: [(worker(1), (now, usual))].into(),
+                held: Some(worker(1)),
+                ..GateState::default()
+            };
+            state.may_poll(&worker(1), kind, now)
+        };
+        assert!(may_poll(PollKind::Push, PollKind::Push));
+        assert!(may_poll(PollKind::Request, PollKind::Script));
+        assert!(!may_poll(PollKind::Script, PollKind::Script));
+        assert!(!may_poll(PollKind::Script, PollKind::Request));
     }
 }

@@ -215,7 +215,7 @@ impl Coordinator {
         }
         if is_poll {
             return gate
-                .wait_to_poll(process, self.manifest().is_concurrent(&process.role))
+                .wait_to_poll(process, call, self.manifest().is_concurrent(&process.role))
                 .await;
         }
         let target = match dependency.map(|dependency| dependency.protocol) {
