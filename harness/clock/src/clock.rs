@@ -91,6 +91,8 @@ pub struct Clock {
     inode: u64,
     table: Table,
     holds: AtomicUsize,
+    /// See [`Self::stepped`].
+    stepped: Mutex<Duration>,
     timers: Timers,
     members: Mutex<Members>,
     expired: Mutex<ExpiredWaits>,
@@ -133,6 +135,7 @@ impl Clock {
             library: library.clone(),
             path,
             holds: AtomicUsize::new(0),
+            stepped: Mutex::default(),
             timers: Timers::default(),
             members: Mutex::default(),
             expired: Mutex::default(),
@@ -172,6 +175,18 @@ impl Clock {
 
     pub fn skipped(&self) -> Duration {
         self.table.offset()
+    }
+
+    /// Returns the skipped time without the leaps. Only in this time could the processes act.
+    pub fn stepped(&self) -> Duration {
+        *self.stepped.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn advance(&self, length: Duration, is_leap: bool) {
+        if !is_leap {
+            *self.stepped.lock().unwrap_or_else(PoisonError::into_inner) += length;
+        }
+        self.table.advance(length);
     }
 
     pub fn now(&self) -> Instant {
@@ -419,6 +434,7 @@ impl Skipping<'_> {
             .map(|wait| (wait.deadline.saturating_sub(now), wait.length));
         let waits = waits.chain(self.clock.timers.waits(self.clock.now()));
         self.is_exact = step == Step::EXACT;
+        let is_leap = matches!(step, Step::Leap(_));
         let step = match step {
             Step::AtLeast(min_step) => step_length(waits, min_step),
             Step::Leap(length) => length,
@@ -439,7 +455,7 @@ impl Skipping<'_> {
         self.is_confirmed = false;
         self.confirmations = 0;
         self.clock.expired().record(&expiring);
-        self.clock.table.advance(step);
+        self.clock.advance(step, is_leap);
         self.clock.timers.on_step();
         for process in self.clock.members().go_processes() {
             process.set_offset(self.clock.skipped());

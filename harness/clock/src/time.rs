@@ -40,6 +40,11 @@ impl Time {
         self.clock().map_or(Duration::ZERO, |clock| clock.skipped())
     }
 
+    /// See [`Clock::stepped`].
+    pub fn stepped(&self) -> Duration {
+        self.clock().map_or(Duration::ZERO, |clock| clock.stepped())
+    }
+
     pub fn now(&self) -> Instant {
         Instant::now() + self.skipped()
     }

@@ -164,6 +164,8 @@ pub(super) struct AmqpConnection {
     heartbeat: Option<Duration>,
     /// The time that had been skipped when the client last sent a frame.
     skipped: Duration,
+    /// The part of `skipped` that was not leaped over.
+    stepped: Duration,
     /// Set while the broker opens or closes the connection or a channel, which is not a call.
     handshake: Option<Hold>,
     /// Client commands that are waiting to be processed.
@@ -215,6 +217,7 @@ pub(super) async fn serve(
         context,
         login,
         skipped: view.time.skipped(),
+        stepped: view.time.stepped(),
         handshake: view.time.hold(),
         view,
         disconnector: Disconnector::default(),
@@ -387,7 +390,8 @@ impl AmqpConnection {
     /// Makes up for the time that was skipped since the client's previous frame. The broker has sent
     /// no heartbeats in that time, so the proxy answers the client's frame with one.
     fn bridge_skipped_time(&mut self) {
-        let before = std::mem::replace(&mut self.skipped, self.view.time.skipped());
+        let skipped_before = std::mem::replace(&mut self.skipped, self.view.time.skipped());
+        let stepped_before = std::mem::replace(&mut self.stepped, self.view.time.stepped());
         let (Some(timeout), Some(clock)) = (self.heartbeat, self.view.time.clock()) else {
             return;
         };
@@ -395,10 +399,11 @@ impl AmqpConnection {
             .channels
             .values()
             .any(|channel| !channel.consumers.is_empty());
-        let silence = self.skipped.saturating_sub(before);
-        if !silence.is_zero() {
+        if self.skipped > skipped_before {
             self.output.extend_from_slice(HEARTBEAT);
         }
+        // Not even a healthy client can send a heartbeat during a leap.
+        let silence = self.stepped.saturating_sub(stepped_before);
         if let Err(obstacle) = check_silence(silence, timeout, is_consumer) {
             clock.block(obstacle);
         }

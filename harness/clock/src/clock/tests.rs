@@ -153,3 +153,14 @@ fn a_late_poll_ends_before_the_timeout_of_its_client() {
     };
     assert_eq!([step(5000), step(500)], [4500, 500]);
 }
+
+#[test]
+fn a_leap_is_skipped_but_not_stepped() {
+    let directory = tempfile::tempdir().unwrap();
+    let library = Library::install(directory.path().to_owned()).unwrap();
+    let clock = Clock::new(&library, "clock").unwrap();
+    clock.advance(Duration::from_mins(1), false);
+    clock.advance(Duration::from_hours(1), true);
+    assert_eq!(clock.stepped(), Duration::from_mins(1));
+    assert_eq!(clock.skipped(), Duration::from_mins(61));
+}
