@@ -36,6 +36,10 @@ static COMPACT_TIME: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?-u)^(20\d\d)([01]\d)([0-3]\d)T?(\d\d)(\d\d)(\d\d)(?:\.?\d+)?Z?$")
         .expect("the regex is valid")
 });
+/// Matches a salted hash in the format of `crypt`, such as `$2b$10$…`. Its `.` and `/` are random.
+static PASSWORD_HASH: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?-u)^[\w{}]*\$[\w$=,./+-]+\$[[:alnum:]./+=]{22,}$").expect("the regex is valid")
+});
 
 /// A number counts as a Unix timestamp if it is within this many seconds of the present.
 const MAX_EPOCH_DISTANCE: f64 = 10.0 * 365.0 * 86_400.0;
@@ -103,7 +107,9 @@ impl Pattern {
             return Self::Any;
         }
         let texts: Vec<String> = samples.iter().map(|(value, _)| text(value)).collect();
-        let is_opaque = texts.iter().all(|text| is_base64(text));
+        let is_opaque = texts
+            .iter()
+            .all(|text| is_base64(text) || PASSWORD_HASH.is_match(text));
         let split = |(text, (value, _)): (_, &(&Value, _))| match value {
             Value::Number(_) => vec![text],
             // One byte more or less shifts the rest, so parts that are equal here need not stay so.

@@ -485,3 +485,13 @@ fn knows_the_prepared_value_that_only_the_second_workload_changes() {
     assert_eq!(direction(99), Direction::TooLittle);
     assert_eq!(direction(97), Direction::TooMuch);
 }
+
+#[test]
+fn a_salted_hash_may_have_punctuation_that_the_controls_lack() {
+    let hash = |part: &str| format!("$2b$10${}", part.repeat(13));
+    let one = hash("aB3d");
+    let other = hash("Zy8x");
+    assert!(accepts(&*one, &*other, hash("q.7/")));
+    assert!(!accepts(&*one, &*other, "!"));
+    assert!(!accepts(&*one, &*one, other));
+}
