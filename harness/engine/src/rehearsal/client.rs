@@ -740,6 +740,14 @@ async fn parse_response(
         Err(error) => return ClientResponse::no_reply(root_cause(&error)),
     };
     let text = String::from_utf8_lossy(&body).into_owned();
+    if status.is_success() && is_graphql_failure(&text) {
+        return ClientResponse {
+            // A client would retry this like any other failure of the server.
+            status: Some(500),
+            job: None,
+            description: format!("{status}, but the GraphQL operation failed: {text}"),
+        };
+    }
     let job = match selector {
         Some(selector) if status.is_success() => job_in_reply(selector, path, headers.into(), body),
         None if status.is_success() || status.is_redirection() => Some(default_job),
@@ -758,6 +766,26 @@ async fn parse_response(
         job,
         description: text,
     }
+}
+
+/// Returns whether `body` has errors and no result. A GraphQL server sends those with status 200.
+fn is_graphql_failure(body: &str) -> bool {
+    let Ok(Value::Object(members)) = serde_json::from_str(body) else {
+        return false;
+    };
+    // The specification allows no other members (section 7.1), which tells it from other APIs.
+    let is_graphql = members
+        .keys()
+        .all(|key| ["data", "errors", "extensions"].contains(&key.as_str()));
+    let has_error = members
+        .get("errors")
+        .is_some_and(|errors| errors[0]["message"].is_string());
+    let has_result = match members.get("data") {
+        None | Some(Value::Null) => false,
+        Some(Value::Object(fields)) => !fields.values().all(Value::is_null),
+        Some(_) => true,
+    };
+    is_graphql && has_error && !has_result
 }
 
 /// Shortens an HTML page, because the error page of a web framework can fill a terminal.
@@ -811,5 +839,18 @@ mod tests {
         let trace = "line 1\n".repeat(100);
         assert_eq!(excerpt(&page).chars().count(), 401);
         assert_eq!(excerpt(&trace), trace);
+    }
+
+    #[test]
+    fn graphql_errors_are_a_failure_only_without_a_result() {
+        let fails = |rest: &str| {
+            is_graphql_failure(&format!(r#"{{"errors": [{{"message": "no"}}]{rest}}}"#))
+        };
+        assert!(fails(""));
+        assert!(fails(r#", "data": null"#));
+        assert!(fails(r#", "data": {"order": null}"#));
+        assert!(!fails(r#", "data": {"order": {"id": 7}}"#));
+        assert!(!fails(r#", "id": 7"#));
+        assert!(!is_graphql_failure(r#"{"errors": []}"#));
     }
 }
