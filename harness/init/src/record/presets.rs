@@ -35,12 +35,10 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         }
         added.push(format!("dependencies.{name}.uses: {uses}"));
         if !library.is_default() || editor.has(&[path[0], path[1], "queues"]) {
-            added.extend(
-                library
-                    .queues
-                    .iter()
-                    .filter_map(|queue| queues::insert(editor, name, queue, "{}")),
-            );
+            added.extend(library.queues.iter().filter_map(|queue| {
+                let (key, value) = queues::entry(dependency.protocol, queue);
+                queues::insert(editor, name, &key, &value)
+            }));
         }
     }
     added

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::DependencyName;
+use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::protocol::amqp::AMQP;
 use rehearsal_manifest::protocol::kafka::KafkaConfig;
 use rehearsal_manifest::{Editor, Manifest, NewValue};
@@ -41,12 +42,7 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
             queues = redis_queues(&commands.collect::<Vec<_>>());
         }
         for queue in undeclared(runs, name) {
-            let (key, value) = match manifest_name(queue) {
-                key if dependency.protocol == AMQP && key != *queue => {
-                    (key, format!("{{ name: {} }}", yaml_string(queue)))
-                }
-                _ => (queue.clone(), "{}".to_owned()),
-            };
+            let (key, value) = entry(dependency.protocol, queue);
             queues.insert(key, value);
         }
         added.extend(
@@ -56,6 +52,16 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         );
     }
     added
+}
+
+/// Returns the key and the value that declare `queue`. A name on `RabbitMQ` may not be a valid key.
+pub(super) fn entry(protocol: &'static dyn Protocol, queue: &str) -> (String, String) {
+    match manifest_name(queue) {
+        key if protocol == AMQP && key != queue => {
+            (key, format!("{{ name: {} }}", yaml_string(queue)))
+        }
+        _ => (queue.to_owned(), "{}".to_owned()),
+    }
 }
 
 /// Declares each of the Kafka `subscriptions`, which are `TOPIC` or `TOPIC@GROUP`.
@@ -297,5 +303,16 @@ mod tests {
             ]),
             [r#"q: { list: q, processing: "doing:*" }"#]
         );
+    }
+
+    #[test]
+    fn a_dotted_queue_of_a_preset_gets_a_valid_key() {
+        let (key, value) = entry(AMQP, "sms.queue");
+        let text = format!(
+            "{{ version: 1, name: s, processes: {{ worker: {{ command: sh }} }}, messages: {{ submit: {{ command: sh }} }},
+            dependencies: {{ broker: {{ protocol: amqp, provide: embedded, uses: spring-amqp, queues: {{ {key}: {value} }} }} }} }}"
+        );
+        Manifest::parse("rehearsal.yaml".as_ref(), &text).unwrap();
+        assert_eq!(value, "{ name: sms.queue }");
     }
 }
