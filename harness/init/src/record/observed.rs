@@ -39,6 +39,13 @@ impl ObservedRun {
         run
     }
 
+    /// Returns whether the run speaks for a queue that was only a guess. If jobs went through the
+    /// queue and finished, a problem that only a scenario would have is not the queue's fault.
+    pub(super) fn confirms_queue(&self, manifest: &Manifest) -> bool {
+        let has_delivery = || self.calls.iter().any(|call| is_delivery(manifest, call));
+        self.problems.is_empty() || (self.is_explorable && has_delivery())
+    }
+
     /// Returns whether a call is a checkpoint request instead of a call to a dependency.
     pub(super) fn is_checkpoint(recorded: &RecordedCall) -> bool {
         recorded.call.dependency.as_str() == checkpoint::DEPENDENCY

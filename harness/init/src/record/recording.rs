@@ -459,7 +459,9 @@ impl Recording {
                 };
                 self.added.len() > count
             }
-            TableQueue::Added(before, count) if runs.iter().any(|run| !run.problems.is_empty()) => {
+            TableQueue::Added(before, count)
+                if !runs.iter().all(|run| run.confirms_queue(manifest)) =>
+            {
                 let problem = runs.iter().flat_map(|run| &run.problems).next();
                 self.drop_table(before, count, problem.map_or("", String::as_str));
                 true
