@@ -24,6 +24,7 @@ mod queues;
 mod recording;
 mod routes;
 mod stages;
+mod startup;
 mod tables;
 mod tracebacks;
 mod workers;

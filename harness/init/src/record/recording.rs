@@ -17,12 +17,11 @@ use rehearsal_engine::rehearsal::{
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
-use rehearsal_process::readiness::max_timeout;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
 use super::late_work::LateWork;
 use super::observed::ObservedRun;
-use super::{addresses, edits, explorable, presets, queues, tables, tracebacks};
+use super::{addresses, edits, explorable, presets, queues, startup, tables, tracebacks};
 
 /// A process often exits at the first address that it cannot use, so each one can take a round.
 const MAX_ROUNDS: u32 = 16;
@@ -581,7 +580,7 @@ async fn record_run(
         && manifest.background.is_empty();
     let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
     if is_unknown {
-        rehearsal.wait_until_quiet(max_start(manifest)).await;
+        startup::wait_for_workers(&rehearsal).await;
     }
     let last_call_before_work = rehearsal
         .answered_calls(0)
@@ -628,16 +627,6 @@ async fn record_run(
         problems,
         is_explorable,
     })
-}
-
-/// Returns how long to wait for the start of a worker that has no readiness check yet. It gets as long
-/// as it will once it has one, because a JVM on a busy machine can need minutes.
-fn max_start(manifest: &Manifest) -> Duration {
-    let timeouts = manifest
-        .processes
-        .values()
-        .map(|process| process.ready_within);
-    max_timeout(timeouts.max().unwrap_or_default())
 }
 
 /// The reason why the messages of a rehearsal were not processed.
