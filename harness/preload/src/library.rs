@@ -22,6 +22,7 @@ const STACK_HOOKS: [(&str, &[u8]); 2] = [
     ),
     (NODE_STACK_HOOK, include_bytes!("../hooks/stacks.cjs")),
 ];
+const NODE_CACHE_HOOK: &[u8] = include_bytes!("../hooks/compile-cache.cjs");
 const RUBY_HOOK: &[u8] = include_bytes!("../hooks/snapshot.rb");
 
 /// Environment variables, by name.
@@ -65,6 +66,7 @@ impl Library {
             write(&library.stack_hooks().join(file), content, 0o644)?;
         }
         write(&library.directory.join("snapshot.rb"), RUBY_HOOK, 0o644)?;
+        write(&library.node_cache_hook(), NODE_CACHE_HOOK, 0o644)?;
         create_directory(&library.private_directory(), 0o700)?;
         write(&library.jobs_file(), b"", 0o666)?;
         create_directory(&library.database_directory(), 0o700)?;
@@ -100,6 +102,19 @@ impl Library {
     /// Returns the file in which workers list their registered jobs, one on each line.
     pub fn jobs_file(&self) -> PathBuf {
         self.private_directory().join("jobs")
+    }
+
+    fn node_cache_hook(&self) -> PathBuf {
+        self.directory.join("compile-cache.cjs")
+    }
+
+    /// Makes Node 22.10 or later keep its compiled code for the next start in this run.
+    pub fn cache_node_code(&self, variables: &mut Variables) {
+        let cache = variables.entry("NODE_COMPILE_CACHE".into());
+        cache.or_insert_with(|| self.private_directory().join("node").into());
+        let option = format!("--require {}", self.node_cache_hook().display());
+        let options = variables.entry("NODE_OPTIONS".into()).or_default();
+        append(options, " ", option.as_ref());
     }
 
     /// Makes a worker add its jobs to [`Self::jobs_file`].
@@ -216,6 +231,19 @@ print(wsgi.get_wsgi_application(), 'colorsys' in sys.modules)
              rehearse.importing\nroutes\nrehearse.imported\n\
              rehearse.importing\ntags\nrehearse.imported\napp True\n",
             "{output:?}"
+        );
+    }
+
+    #[test]
+    fn the_compile_cache_keeps_the_users_node_options() {
+        let library = Library {
+            directory: "/run".into(),
+        };
+        let mut variables = Variables::from([("NODE_OPTIONS".into(), "--import tsx".into())]);
+        library.cache_node_code(&mut variables);
+        assert_eq!(
+            variables[OsStr::new("NODE_OPTIONS")],
+            "--import tsx --require /run/compile-cache.cjs"
         );
     }
 }

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rehearsal_core::ids::RoleName;
+use rehearsal_preload::Library;
 use rehearsal_process::{JAVA_OPTIONS, Pid, ProcessSpec};
 
 /// A test is over before the optimizing compiler pays off. The last option selects the serial collector,
@@ -34,7 +35,7 @@ const MAX_DUMP_TIME: Duration = Duration::from_mins(1);
 /// The first JVMs of a role record the classes that they load. `save` has one of them write those
 /// to an archive, and later JVMs of the role start from that archive.
 pub(super) struct StartCache {
-    directory: PathBuf,
+    library: Library,
     archives: Mutex<BTreeMap<RoleName, Archive>>,
 }
 
@@ -47,9 +48,9 @@ enum Archive {
 }
 
 impl StartCache {
-    pub(super) fn new(directory: PathBuf) -> Self {
+    pub(super) fn new(library: Library) -> Self {
         Self {
-            directory,
+            library,
             archives: Mutex::default(),
         }
     }
@@ -73,9 +74,7 @@ impl StartCache {
         }
         let java_options = spec.environment.entry(JAVA_OPTIONS.into()).or_default();
         *java_options = format!("{options} {}", java_options.display()).into();
-        // Node has this cache since version 22.
-        let compiled = spec.environment.entry("NODE_COMPILE_CACHE".into());
-        compiled.or_insert_with(|| self.directory.join("node").into());
+        self.library.cache_node_code(&mut spec.environment);
     }
 
     /// Archives the classes that `process` has loaded, unless that was tried for its role before.
@@ -102,7 +101,7 @@ impl StartCache {
     }
 
     fn file(&self, role: &RoleName) -> PathBuf {
-        self.directory.join(format!("{role}.jsa"))
+        self.library.private_directory().join(format!("{role}.jsa"))
     }
 
     fn archives(&self) -> MutexGuard<'_, BTreeMap<RoleName, Archive>> {

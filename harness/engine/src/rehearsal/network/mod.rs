@@ -208,10 +208,7 @@ impl Network {
             manifest: Arc::clone(manifest),
             containment,
             machine: Arc::new(Machine::read()),
-            start_cache: library
-                .as_ref()
-                .ok()
-                .map(|library| StartCache::new(library.private_directory())),
+            start_cache: library.as_ref().ok().cloned().map(StartCache::new),
             library,
             host_address,
             has_containers,
