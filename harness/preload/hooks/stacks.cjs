@@ -8,7 +8,7 @@ const MAX_FRAMES = 60;
 // line of its latest write.
 const CONTINUATIONS = new Set(["PROMISE", "TickObject", "Immediate", "Microtask", "HTTPCLIENTREQUEST", "TCPCONNECTWRAP", "GETADDRINFOREQWRAP",
   "QUERYWRAP", "TCPWRAP", "TLSWRAP"]);
-const packages = (process.env.REHEARSE_PACKAGES || "").split(" ").filter(Boolean).map((name) => `/node_modules/${name}/`);
+const packages = (process.env.REHEARSE_PACKAGES || "").split(" ").filter(Boolean).flatMap((name) => [`/node_modules/${name}/`, `/node_modules/@${name}/`]);
 const origins = new WeakMap();
 
 function callSites() {

@@ -104,10 +104,11 @@ impl Files {
         // The application itself may be installed as a package.
         if let Some((name, _)) = package(&path) {
             let simple = |name: &str| name.to_lowercase().replace('-', "_");
-            let is_own = self
-                .packages
-                .iter()
-                .any(|package| simple(package) == simple(&name));
+            // The name `shop` also stands for the npm scope `@shop`.
+            let is_named = |package: &String| {
+                simple(package) == simple(&name) || name.starts_with(&format!("@{package}/"))
+            };
+            let is_own = self.packages.iter().any(is_named);
             return if is_own {
                 Owner::Application(path)
             } else {
@@ -278,6 +279,7 @@ mod tests {
         for (file, expected) in [
             ("/app/shop/views.py", "own"),
             ("worker.rb", "own"),
+            ("/app/node_modules/@my-shop/core/index.js", "own"),
             (
                 "/app/.venv/lib/python3.11/site-packages/my_shop/tasks.py",
                 "own",
