@@ -1,6 +1,7 @@
 //! Recognizes the *shape* of a bug from the calls around its window, and says whose problem it is.
 //! Advice follows from the shape, so a doubtful case gets none.
 
+use rehearsal_core::normalized::Signature;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
@@ -263,6 +264,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
         if example.test.fault.dooms_job() && !is_duplicate {
             return None;
         }
+        if let Some(enqueue) = self.uncommitted_enqueue().filter(|_| is_duplicate) {
+            return Some((Shape::EnqueueBeforeCommit, enqueue));
+        }
         // If the job is stuck, a count that is too high is a symptom, such as that of its attempts.
         if is_duplicate && example.mark != Mark::Stuck {
             return Some((Shape::NotIdempotent, self.repeated_write()?));
@@ -284,6 +288,22 @@ impl<'a, 'w> Suspects<'a, 'w> {
             },
             _ => self.cause_of_loss(),
         }
+    }
+
+    /// Returns the enqueue of a request if the window lies between it and the commit of new rows.
+    /// The rows are then rolled back, but the job stays, and the client's retry adds another.
+    fn uncommitted_enqueue(&self) -> Option<&'a FlowCall> {
+        // An earlier effect means a job or an outbox relay, which has to enqueue before it commits.
+        let [enqueue] = self.done[..] else {
+            return None;
+        };
+        let commit = self
+            .closing
+            .filter(|closing| self.rest.first() == Some(closing))?;
+        let commits_rows =
+            matches!(&commit.call.signature, Signature::Commit(sql) if sql.contains("insert "));
+        let is_request = self.flow.servers.contains(&enqueue.process);
+        (enqueue.kind == CallKind::Enqueue && is_request && commits_rows).then_some(enqueue)
     }
 
     fn is_loss(&self) -> bool {
@@ -978,5 +998,21 @@ mod tests {
         let flow = flow("receive, insert a, ack");
         assert!(is_around_job(&flow, &flow.calls[0]));
         assert!(!is_around_job(&flow, &flow.calls[1]));
+    }
+
+    #[test]
+    fn only_a_request_enqueues_too_early_before_its_commit() {
+        let mut calls = flow("send, insert b");
+        calls.calls[1].call.signature = Signature::Commit("insert b".to_owned());
+        let repeated = || failed(after(Kill, "send"), &[(Duplicate, "a")]);
+        assert_eq!(
+            diagnose(&calls, repeated()),
+            "not-idempotent send (application)"
+        );
+        calls.servers.insert("worker".into());
+        assert_eq!(
+            diagnose(&calls, repeated()),
+            "enqueue-before-commit send (application)"
+        );
     }
 }

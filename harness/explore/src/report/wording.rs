@@ -297,7 +297,11 @@ pub(crate) fn cause(
             let job = call
                 .strip_prefix("the call that enqueues ")
                 .map_or_else(|| format!("the job from {call}"), str::to_owned);
-            format!("enqueue before commit: {job} can run before {held}")
+            if window.trigger.fault == FaultKind::Race {
+                format!("enqueue before commit: {job} can run before {held}")
+            } else {
+                format!("enqueue before commit: {job} runs even if {next} never happens")
+            }
         }
         Shape::StaleOverwrite => {
             format!("stale overwrite: {held} replaces a newer value with one from {call}")
