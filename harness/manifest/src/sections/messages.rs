@@ -375,6 +375,7 @@ keys! {
     }
     /// Selects the job ID in the response, or with `body` in the standard output of `command`.
     /// Without it, any 2xx or 3xx response accepts the message. See `selector`.
+    /// A GraphQL response with errors and no result counts as status 500.
     JOB("job") {
         shape: Table(SelectorKeys::ALL),
         default: Described("the message's key is its job ID"),
