@@ -71,6 +71,8 @@ pub struct Table {
     pub listen_port: Option<u16>,
     /// The port that the process asks for in place of `listen_port`.
     pub fixed_port: Option<u16>,
+    /// Whether `fixed_port` is not known yet, and the first port that the process asks for stands in.
+    pub adopts_port: bool,
     /// Whether the process has a network and a file system of its own, as in a container.
     pub is_isolated: bool,
     /// Where the connections to undeclared addresses go. Without it, they are refused.
@@ -90,6 +92,7 @@ impl Table {
             harness_ports: Vec::new(),
             listen_port: None,
             fixed_port: None,
+            adopts_port: false,
             is_isolated: false,
             observer: None,
             notes_files: false,
@@ -294,7 +297,8 @@ impl Policy<'_> {
         if let Some(private) = self.bound.ports.get(&asked.port()) {
             address.set_port(*private);
         } else if self.is_fixed(asked.port()) {
-            address.set_port(0);
+            let is_adopted = self.table.adopts_port && self.bound.ports.is_empty();
+            address.set_port(self.table.listen_port.filter(|_| is_adopted).unwrap_or(0));
         }
         // The harness connects to 127.0.0.1, but a server that binds `localhost` may pick ::1. Some
         // servers then go on to bind 127.0.0.1 as well.

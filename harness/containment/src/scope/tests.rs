@@ -202,3 +202,17 @@ fn polling_a_socket_until_it_listens_is_not_reported_and_hides_nothing() {
     let events = rehearsal.reports().into_iter().map(|report| report.event);
     assert_eq!(events.collect::<Vec<_>>(), [connect("db:5432", 1)]);
 }
+
+#[test]
+fn only_the_first_port_is_adopted_and_it_is_still_reported() {
+    let scope = scope();
+    let routes = scope.add(Table {
+        adopts_port: true,
+        listen_port: Some(12_000),
+        ..Table::new("web")
+    });
+    assert_eq!(routes.bind_address(Stream, local(8080)), local(12_000));
+    routes.record_port(Stream, local(8080), 12_000);
+    assert_eq!(routes.bind_address(Stream, local(9100)), local(0));
+    assert_eq!(scope.reports()[0].event, Event::Bind { port: 8080 });
+}

@@ -29,7 +29,7 @@ use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_manifest::protocol::mysql::MYSQL;
 use rehearsal_manifest::protocol::postgres::POSTGRES;
-use rehearsal_manifest::{Dependency, Endpoint, Manifest};
+use rehearsal_manifest::{Dependency, Endpoint, Manifest, Process};
 use rehearsal_preload::Library;
 use rehearsal_preload::stacks::{Position, Recorder, Stack};
 use rehearsal_process::{Driver, ProcessSpec};
@@ -125,6 +125,13 @@ fn need_for_containment(manifest: &Manifest) -> Option<String> {
         }
     }
     None
+}
+
+/// Returns whether `process` should listen, but neither declares a port nor is told one.
+fn lacks_port(process: &Process) -> bool {
+    let mut placeholders = process.command.placeholders();
+    let is_told = placeholders.any(|placeholder| ["port", "listen"].contains(&placeholder));
+    process.listens && process.fixed_port.is_none() && !is_told
 }
 
 /// The parts of the redirection that all rehearsals of a run share.
@@ -232,7 +239,12 @@ impl Network {
     /// entries matters, because the first entry for an address wins.
     fn table(&self, name: &str, member: &Member<'_>) -> Table {
         let manifest = &self.manifest;
+        let process = manifest
+            .processes
+            .get(&RoleName::new(sightings::role_of(name)));
         let mut table = Table {
+            // `init` can then submit a message in the same round that finds the port.
+            adopts_port: self.observer.is_some() && process.is_some_and(lacks_port),
             harness: self.host_address,
             harness_ports: member.ports.to_vec(),
             listen_port: member.listen_port,
@@ -469,13 +481,8 @@ impl Redirects {
     pub(super) async fn wait_for_obstacle(&self, role: &RoleName) {
         let observer = self.network.observer.as_ref();
         let process = &self.network.manifest.processes[role];
-        let mut placeholders = process.command.placeholders();
-        let has_port = process.fixed_port.is_some()
-            || placeholders.any(|placeholder| ["port", "listen"].contains(&placeholder));
         let is_obstacle = |sighting: &Sighting| match sighting {
-            Sighting::Bind { role: owner, .. } => {
-                owner == role.as_str() && process.listens && !has_port
-            }
+            Sighting::Bind { role: owner, .. } => owner == role.as_str() && lacks_port(process),
             // A connection to `localhost` with HTTP or an unknown protocol is not an obstacle. It
             // may be meant for another process, which has not started to listen yet.
             Sighting::Connect {
