@@ -180,8 +180,12 @@ impl Recording {
             let has_routes = self.add_facts(|editor| edits::add_routes(editor, &manifest, runs));
             self.has_new_routes |= has_routes;
             if (has_addresses || has_routes) && self.rounds < MAX_ROUNDS {
-                // A library shows in its calls even if its jobs fail, which saves a round.
-                self.add_facts(|editor| presets::add(editor, &manifest, runs));
+                // A library and its consumers show even if the jobs fail. Each saves a round.
+                let has_new_preset = self.add_facts(|editor| presets::add(editor, &manifest, runs));
+                if !has_new_preset && has_preset(&manifest) {
+                    let added = self.add_essentials(&manifest, runs);
+                    self.added.extend(added);
+                }
                 continue;
             }
             // The database may have rejected an inferred condition.
@@ -433,11 +437,7 @@ impl Recording {
     /// Returns whether to stop at a manifest that serves `explore`. A preset tells when a job is
     /// finished, so stages would only serve scenarios, and a later recording can add them.
     fn leaves_stages_out(&self, manifest: &Manifest) -> bool {
-        let has_preset = manifest
-            .dependencies
-            .values()
-            .any(|dependency| dependency.preset.is_some());
-        has_preset && self.is_explorable && self.rounds >= USUAL_ROUNDS
+        has_preset(manifest) && self.is_explorable && self.rounds >= USUAL_ROUNDS
     }
 
     /// Declares a table as a queue, or takes that back if the system has not passed with it. Returns
@@ -505,6 +505,11 @@ impl Recording {
         self.added.extend(added);
         Step::Again
     }
+}
+
+fn has_preset(manifest: &Manifest) -> bool {
+    let mut dependencies = manifest.dependencies.values();
+    dependencies.any(|dependency| dependency.preset.is_some())
 }
 
 /// Returns the run for one round of the recording `recording`.
