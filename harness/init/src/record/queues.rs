@@ -6,6 +6,7 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::protocol::amqp::AMQP;
 use rehearsal_manifest::protocol::kafka::KafkaConfig;
+use rehearsal_manifest::protocol::redis::RedisConfig;
 use rehearsal_manifest::{Editor, Manifest, NewValue};
 use rehearsal_redis::proxy::{Command, RedisRequest};
 
@@ -135,6 +136,40 @@ pub(super) fn describe_unknown(manifest: &Manifest, runs: &[ObservedRun]) -> Opt
             recorded.call.dependency
         ))
     })
+}
+
+/// Describes a Redis queue without a preset whose library keeps more keys beside it.
+pub(super) fn describe_unknown_keys(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
+    manifest.dependencies.iter().find_map(|(name, dependency)| {
+        let RedisConfig { queues } = dependency.config.get()?;
+        let mut ignored = manifest.explore.ignore.iter();
+        if dependency.preset.is_some() || ignored.any(|address| address.starts_with(name.as_str())) {
+            return None;
+        }
+        let calls = runs.first()?.calls_to(name);
+        let requests = calls.filter_map(|recorded| recorded.call.request.get::<RedisRequest>());
+        let keys: BTreeSet<String> = requests
+            .flat_map(|request| &request.commands)
+            .flat_map(Command::keys)
+            .map(|key| String::from_utf8_lossy(key).into_owned())
+            .collect();
+        let prefix = queues.values().find_map(|queue| library_prefix(queue.key(), &keys))?;
+        Some(format!(
+            "the keys `{prefix}*` seem to belong to a library that has no preset, so `explore` would \
+             report its records of a retry; add `{name}/{prefix}*` to `explore.ignore`"
+        ))
+    })
+}
+
+/// Returns the namespace of `queue`, such as `bq:orders:`, if it has as many `keys` as a library uses.
+fn library_prefix<'q>(queue: &'q str, keys: &BTreeSet<String>) -> Option<&'q str> {
+    /// A queue without a library has keys for its waiting, running and failed jobs.
+    const MAX_PLAIN_KEYS: usize = 3;
+    let prefix = &queue[..=queue.rfind(':')?];
+    // A namespace of one word, such as `shop:`, usually has the application's data too.
+    let is_nested = prefix.matches(':').count() > 1;
+    let inside = keys.iter().filter(|key| key.starts_with(prefix));
+    (is_nested && inside.count() > MAX_PLAIN_KEYS).then_some(prefix)
 }
 
 /// Adds one queue unless it is there, and returns the description.
@@ -314,5 +349,25 @@ mod tests {
         );
         Manifest::parse("rehearsal.yaml".as_ref(), &text).unwrap();
         assert_eq!(value, "{ name: sms.queue }");
+    }
+
+    #[test]
+    fn a_library_has_many_keys_in_the_namespace_of_its_queue() {
+        let keys = |text: &str| text.split(' ').map(str::to_owned).collect();
+        assert_eq!(
+            library_prefix("bq:a:new", &keys("bq:a:new bq:a:active bq:a:jobs bq:a:id")),
+            Some("bq:a:")
+        );
+        assert_eq!(
+            library_prefix("bq:a:new", &keys("bq:a:new bq:a:active stock price")),
+            None
+        );
+        assert_eq!(
+            library_prefix(
+                "shop:new",
+                &keys("shop:new shop:active shop:stock shop:price")
+            ),
+            None
+        );
     }
 }

@@ -208,6 +208,9 @@ impl Recording {
                             format!("{problem}; declare it under `queues`, or {WRITE_A_PRESET}")
                         });
                 }
+                if let Some(advice) = queues::describe_unknown_keys(&manifest, &runs) {
+                    self.missing_queue = Some(format!("{advice}, or {WRITE_A_PRESET}"));
+                }
                 return Ok((manifest, runs));
             }
         }
