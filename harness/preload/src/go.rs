@@ -89,11 +89,17 @@ impl Image {
         let start = field(index, 0x10, 8)?; // sh_addr
         Some(start..start.checked_add(field(index, 0x20, 8)?)?) // sh_size
     }
+
+    /// Go's runtime needs this section. The build information would not do, because some programs
+    /// leave it out, such as the `esbuild` that `tsx` starts.
+    fn is_go(&self) -> bool {
+        self.section(".noptrdata").is_some()
+    }
 }
 
 /// Returns whether the process with this ID runs a Go program.
 pub fn is_go(process: i32) -> bool {
-    Image::open(process, "exe").is_some_and(|program| program.section(".go.buildinfo").is_some())
+    Image::open(process, "exe").is_some_and(|program| program.is_go())
 }
 
 /// The tables in the memory of a Go process.
@@ -283,5 +289,20 @@ mod tests {
         assert!(Image::open(own, "exe").unwrap().section(".text").is_some());
         assert!(!is_go(own));
         assert!(Tables::open(own).is_none());
+    }
+
+    #[test]
+    fn a_go_program_needs_no_build_information() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(
+            directory.path().join("go.s"),
+            ".section .noptrdata\n.zero 4096\n",
+        )
+        .unwrap();
+        let mut assembler = std::process::Command::new("cc");
+        assembler.args(["-c", "go.s"]).current_dir(&directory);
+        assert!(assembler.status().unwrap().success());
+        let object = std::fs::File::open(directory.path().join("go.o")).unwrap();
+        assert!(Image(object).is_go());
     }
 }
