@@ -14,8 +14,10 @@ use serde::{Deserialize, Serialize};
 
 /// Directories that change although the files next to them do not.
 const IGNORED: [&str; 3] = [".git", "__pycache__", rehearsal_manifest::sample::DIRECTORY];
-/// The starts of the names under which the JVM, `tsx` and Go keep what they derive from other files.
-const TOOL_CACHES: [&str; 3] = ["hsperfdata_", "tsx-cache", "go-build"];
+/// The starts of the names under which the JVM, Node, `tsx` and Go keep what they derive from other files.
+const TOOL_CACHES: [&str; 4] = ["hsperfdata_", "node-compile-cache", "tsx-cache", "go-build"];
+/// Each `npm run` changes these. The rest of `.npm` counts, because `npx` runs programs from there.
+const NPM_RECORDS: [&str; 2] = [".npm/_logs", ".npm/_update-notifier-last-checked"];
 /// These show the kernel's state, which is never the same twice.
 const VIRTUAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 
@@ -24,6 +26,12 @@ pub(super) fn is_ignored(name: &OsStr) -> bool {
         || TOOL_CACHES
             .iter()
             .any(|start| name.as_encoded_bytes().starts_with(start.as_bytes()))
+}
+
+fn belongs_to_tool(path: &Path) -> bool {
+    let is_npm_record =
+        |ancestor: &Path| NPM_RECORDS.iter().any(|record| ancestor.ends_with(record));
+    path.iter().any(is_ignored) || path.ancestors().any(is_npm_record)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,7 +70,7 @@ impl UsedFiles {
                 !path.starts_with(root) && VIRTUAL.iter().any(|top| path.starts_with(top));
             // The harness's own files, such as its certificate, are new in each run.
             let is_own = path.to_string_lossy().contains(run);
-            if usage == FileUse::Written || is_virtual || is_own || path.iter().any(is_ignored) {
+            if usage == FileUse::Written || is_virtual || is_own || belongs_to_tool(&path) {
                 continue;
             }
             if fs::metadata(&path)
@@ -159,5 +167,13 @@ mod tests {
     fn a_file_that_changes_during_the_commands_rules_out_the_cache() {
         let root = tempfile::tempdir().unwrap();
         assert!(prepared(root.path(), || SystemTime::UNIX_EPOCH).is_err());
+    }
+
+    #[test]
+    fn the_logs_of_npm_are_not_inputs_but_its_programs_are() {
+        assert!(belongs_to_tool("/home/a/.npm/_logs/1.log".as_ref()));
+        assert!(belongs_to_tool("/tmp/node-compile-cache/v24/1".as_ref()));
+        assert!(!belongs_to_tool("/home/a/.npm/_npx/1/cli.js".as_ref()));
+        assert!(!belongs_to_tool("/app/_logs/1.sql".as_ref()));
     }
 }
