@@ -329,6 +329,7 @@ impl RedisConnection {
                 if transaction {
                     self.discard_transaction().await?;
                 }
+                self.load_scripts(&call).await?;
                 return self.send_reply(reply).await;
             }
             // The injected reply belongs to another protocol, so it cannot be sent to this client.
@@ -371,6 +372,24 @@ impl RedisConnection {
             let (commands, reply_count) = self.session.replay_transaction();
             self.forward(&commands).await?;
             for _ in 0..reply_count {
+                self.read_reply().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Loads the scripts of a rejected call without running them. A server in production has them
+    /// from earlier calls, and ioredis sends a transaction's script only once for each connection.
+    async fn load_scripts(&mut self, call: &Call) -> Result<(), CloseReason> {
+        let Some(request) = call.request.get::<RedisRequest>() else {
+            return Ok(());
+        };
+        for command in &request.commands {
+            if command.name == "EVAL"
+                && let Some(source) = command.arguments.first()
+            {
+                self.forward(&encode_command(&[b"SCRIPT", b"LOAD", source]))
+                    .await?;
                 self.read_reply().await?;
             }
         }

@@ -393,3 +393,18 @@ async fn rejects_unsupported_commands_and_tls() {
             .contains("TLS")
     );
 }
+
+#[tokio::test]
+async fn a_rejected_script_is_loaded_but_not_run() {
+    let Some(fixture) = Fixture::new().await else {
+        return;
+    };
+    let mut client = fixture.client().await;
+    fixture.decide_before(RequestAction::Respond(Reply::new(RedisReply::failed(
+        "LOADING",
+    ))));
+    let first = "MULTI\r\nEVAL \"return redis.call('INCR','n')\" 0\r\nEXEC\r\n";
+    exchange(&mut client, first, "LOADING\r\n").await;
+    let second = "EVALSHA 2d452bbd35305f600c4e55e73454366909f17829 0\r\n";
+    assert_eq!(exchange(&mut client, second, "\r\n").await, ":1\r\n");
+}
