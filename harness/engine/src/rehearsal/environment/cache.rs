@@ -259,7 +259,7 @@ impl Inputs {
         let mut visited = BTreeSet::new();
         for path in paths {
             let below_root = path.strip_prefix(&self.root).unwrap_or(&path);
-            if !below_root.iter().any(is_ignored) {
+            if !is_ignored(below_root) {
                 list(&path, &path, &mut visited, &mut listing)?;
             }
         }

@@ -2,36 +2,43 @@
 //! as soon as one of those changes, appears or disappears.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::SystemTime;
 
+use regex::Regex;
 use rehearsal_containment::FileUse;
 use rehearsal_core::state::digest;
 use serde::{Deserialize, Serialize};
 
-/// Directories that change although the files next to them do not.
-const IGNORED: [&str; 3] = [".git", "__pycache__", rehearsal_manifest::sample::DIRECTORY];
-/// The starts of the names under which the JVM, Node, `tsx` and Go keep what they derive from other files.
-const TOOL_CACHES: [&str; 4] = ["hsperfdata_", "node-compile-cache", "tsx-cache", "go-build"];
-/// Each `npm run` changes these. The rest of `.npm` counts, because `npx` runs programs from there.
-const NPM_RECORDS: [&str; 2] = [".npm/_logs", ".npm/_update-notifier-last-checked"];
+/// Globs for the ends of paths that tools change by themselves, although no input has changed.
+const IGNORED: [&str; 10] = [
+    ".git",
+    "__pycache__",
+    rehearsal_manifest::sample::DIRECTORY,
+    "hsperfdata_*",
+    "go-build*",
+    "node-compile-cache*",
+    "tsx-cache*",
+    // The number is the ID of the user.
+    "tmp/tsx-[0-9]*",
+    // The rest of `.npm` counts, because `npx` runs programs from there.
+    ".npm/_logs",
+    ".npm/_update-notifier-last-checked",
+];
 /// These show the kernel's state, which is never the same twice.
 const VIRTUAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 
-pub(super) fn is_ignored(name: &OsStr) -> bool {
-    IGNORED.iter().any(|ignored| name == *ignored)
-        || TOOL_CACHES
-            .iter()
-            .any(|start| name.as_encoded_bytes().starts_with(start.as_bytes()))
-}
-
-fn belongs_to_tool(path: &Path) -> bool {
-    let is_npm_record =
-        |ancestor: &Path| NPM_RECORDS.iter().any(|record| ancestor.ends_with(record));
-    path.iter().any(is_ignored) || path.ancestors().any(is_npm_record)
+/// Returns whether `path` is in [`IGNORED`], or is inside such a directory.
+pub(super) fn is_ignored(path: impl AsRef<Path>) -> bool {
+    // This runs for each of the thousands of files that a framework loads.
+    static PATTERN: LazyLock<Regex> = LazyLock::new(|| {
+        let globs = IGNORED.map(|glob| glob.replace('.', r"\.").replace('*', "[^/]*"));
+        Regex::new(&format!("(^|/)({})(/|$)", globs.join("|"))).expect("the globs are valid")
+    });
+    PATTERN.is_match(&path.as_ref().to_string_lossy())
 }
 
 #[derive(Serialize, Deserialize)]
@@ -70,7 +77,7 @@ impl UsedFiles {
                 !path.starts_with(root) && VIRTUAL.iter().any(|top| path.starts_with(top));
             // The harness's own files, such as its certificate, are new in each run.
             let is_own = path.to_string_lossy().contains(run);
-            if usage == FileUse::Written || is_virtual || is_own || belongs_to_tool(&path) {
+            if usage == FileUse::Written || is_virtual || is_own || is_ignored(&path) {
                 continue;
             }
             if fs::metadata(&path)
@@ -171,9 +178,17 @@ mod tests {
 
     #[test]
     fn the_logs_of_npm_are_not_inputs_but_its_programs_are() {
-        assert!(belongs_to_tool("/home/a/.npm/_logs/1.log".as_ref()));
-        assert!(belongs_to_tool("/tmp/node-compile-cache/v24/1".as_ref()));
-        assert!(!belongs_to_tool("/home/a/.npm/_npx/1/cli.js".as_ref()));
-        assert!(!belongs_to_tool("/app/_logs/1.sql".as_ref()));
+        assert!(is_ignored("/home/a/.npm/_logs/1.log"));
+        assert!(is_ignored("/tmp/node-compile-cache/v24/1"));
+        assert!(!is_ignored("/home/a/.npm/_npx/1/cli.js"));
+        assert!(!is_ignored("/app/_logs/1.sql"));
+    }
+
+    #[test]
+    fn only_a_whole_name_is_ignored() {
+        assert!(is_ignored("/tmp/tsx-0/12.pipe"));
+        assert!(is_ignored(".git"));
+        assert!(!is_ignored(".github/seed.sql"));
+        assert!(!is_ignored("/app/node_modules/tsx-4/cli.js"));
     }
 }
