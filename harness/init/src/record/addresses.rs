@@ -103,12 +103,7 @@ fn add_port(
         .processes
         .iter()
         .find(|(name, _)| name.as_str() == role)?;
-    if process.fixed_port.is_some()
-        || process
-            .command
-            .placeholders()
-            .any(|placeholder| ["port", "listen"].contains(&placeholder))
-    {
+    if process.has_port() {
         return None;
     }
     let names = [format!("localhost:{port}"), format!("{role}:{port}")];

@@ -52,6 +52,15 @@ pub struct Process {
     pub container: Container,
 }
 
+impl Process {
+    /// Returns whether the manifest declares the process's port, or tells the process one.
+    pub fn has_port(&self) -> bool {
+        let mut placeholders = self.command.placeholders();
+        let is_told = placeholders.any(|placeholder| ["port", "listen"].contains(&placeholder));
+        self.fixed_port.is_some() || is_told
+    }
+}
+
 /// The condition under which a process counts as ready.
 #[derive(Clone, Debug)]
 pub enum Ready {

@@ -129,9 +129,7 @@ fn need_for_containment(manifest: &Manifest) -> Option<String> {
 
 /// Returns whether `process` should listen, but neither declares a port nor is told one.
 fn lacks_port(process: &Process) -> bool {
-    let mut placeholders = process.command.placeholders();
-    let is_told = placeholders.any(|placeholder| ["port", "listen"].contains(&placeholder));
-    process.listens && process.fixed_port.is_none() && !is_told
+    process.listens && !process.has_port()
 }
 
 /// The parts of the redirection that all rehearsals of a run share.
