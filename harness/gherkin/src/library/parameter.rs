@@ -156,7 +156,8 @@ pub(crate) enum ValueError {
 }
 
 const MATCH_ANYTHING: &str = ".+?";
-const MATCH_NOTHING: &str = r"[^\s\S]";
+/// Without the flag, a pattern that ignores case would fold all of Unicode for this class.
+const MATCH_NOTHING: &str = r"(?-i:[^\s\S])";
 const MESSAGE: &str = r"M\d+";
 /// The pattern of `{messages}`.
 pub const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
