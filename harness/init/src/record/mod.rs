@@ -19,6 +19,7 @@ mod jobs;
 mod late_work;
 mod names;
 mod observed;
+mod packages;
 mod presets;
 mod queues;
 mod recording;

@@ -6,6 +6,7 @@ use rehearsal_manifest::presets::{self, Library};
 use rehearsal_manifest::{Editor, Manifest, NewValue};
 
 use super::observed::ObservedRun;
+use super::packages::Packages;
 use super::queues;
 use crate::library;
 
@@ -55,29 +56,10 @@ fn from_commands(manifest: &Manifest, protocol: &str, queues: BTreeSet<String>) 
             let words: Vec<String> = words.map(ToString::to_string).collect();
             library::detect(&words)?.0.library_for(protocol)
         })
-        .or_else(|| from_packages(&manifest.root, protocol))?;
+        .or_else(|| Packages::read(&manifest.root).library(protocol))?;
     library.queues = Vec::from_iter(queues);
     // A library that keeps several queues for each name would get each of them several times.
     (!library.queues.is_empty() && library.has_plain_queues()).then_some(library)
-}
-
-/// Returns the library that the project in `root` depends on.
-fn from_packages(root: &std::path::Path, protocol: &str) -> Option<Library> {
-    let lists = [
-        "package.json",
-        "pom.xml",
-        "build.gradle",
-        "build.gradle.kts",
-        "requirements.txt",
-        "pyproject.toml",
-    ];
-    let text = lists
-        .map(|list| std::fs::read_to_string(root.join(list)).unwrap_or_default())
-        .concat();
-    let mut used = presets::built_in()
-        .iter()
-        .filter(|preset| preset.packages.iter().any(|name| text.contains(name)));
-    used.find_map(|preset| preset.library_for(protocol))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Runs the system repeatedly and extends the manifest until nothing is missing. Each repetition is
 //! a *round*, and consists of two rehearsals without faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
     AnsweredCall, Environment, IdleError, Plan, RecordedCall, Rehearsal, RehearsalError,
-    RehearsalInfo, Submission, read_sightings,
+    RehearsalInfo, Sighting, Submission, read_sightings,
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
@@ -21,6 +21,7 @@ use rehearsal_run::{Interrupt, Scheduler, Slot};
 
 use super::late_work::LateWork;
 use super::observed::ObservedRun;
+use super::packages::Packages;
 use super::{addresses, edits, explorable, presets, queues, startup, tables, tracebacks};
 
 /// A process often exits at the first address that it cannot use, so each one can take a round.
@@ -156,7 +157,7 @@ impl Recording {
     ) -> Result<(Manifest, Vec<ObservedRun>), RecordError<E>> {
         let mut earlier = Vec::new();
         loop {
-            let manifest = self.manifest().map_err(RecordError::Manifest)?;
+            let (manifest, offered) = self.next_manifest().map_err(RecordError::Manifest)?;
             self.rounds += 1;
             let round = round_info(run, self.rounds);
             let mut new = self.added.clone();
@@ -168,7 +169,7 @@ impl Recording {
                 tries_stages: self.tries_stages,
             };
             let result = run_round(description, &manifest, round.clone());
-            let sightings = read_sightings(&round.directory);
+            let mut sightings = read_sightings(&round.directory);
             let path = self.path.clone();
             // A round that ends early may not have made its connections yet.
             if result.is_ok() || !sightings.is_empty() {
@@ -176,10 +177,15 @@ impl Recording {
                 self.shared_ports = addresses::describe_shared_ports(&manifest, &sightings);
             }
             let runs = result.as_deref().unwrap_or_default();
+            let used = offered
+                .iter()
+                .filter(|offer| was_used(offer, &manifest, runs));
+            sightings.extend(used.cloned());
             let has_addresses = self.add_facts(|editor| addresses::add(editor, &path, &sightings));
             let has_routes = self.add_facts(|editor| edits::add_routes(editor, &manifest, runs));
             self.has_new_routes |= has_routes;
-            if (has_addresses || has_routes) && self.rounds < MAX_ROUNDS {
+            // A round with offered servers says nothing about the manifest without them.
+            if (has_addresses || has_routes || !offered.is_empty()) && self.rounds < MAX_ROUNDS {
                 // A library and its consumers show even if the jobs fail. Each saves a round.
                 let has_new_preset = self.add_facts(|editor| presets::add(editor, &manifest, runs));
                 if !has_new_preset && has_preset(&manifest) {
@@ -273,15 +279,25 @@ impl Recording {
         vec!["M1".into(), "M2".into()]
     }
 
-    /// Parses the current manifest.
-    fn manifest(&self) -> Result<Manifest, ManifestError> {
+    /// Returns the manifest for the next round, and the connections to the servers that it *offers*.
+    ///
+    /// A process exits at the first server that is missing, so each would take a round. If none is
+    /// declared, the first round therefore offers those that the project has clients for.
+    fn next_manifest(&self) -> Result<(Manifest, BTreeSet<Sighting>), ManifestError> {
         let mut manifest = Manifest::parse(&self.path, self.editor.text())?;
+        let mut offered = BTreeSet::new();
+        if self.rounds == 0 && manifest.dependencies.is_empty() {
+            offered = Packages::read(&manifest.root).likely_connections();
+            let mut editor = self.editor.clone();
+            addresses::add(&mut editor, &self.path, &offered);
+            manifest = Manifest::parse(&self.path, editor.text())?;
+        }
         manifest.network.is_observing = true;
         // A queue table gets only one attempt, and its worker may sleep for longer than the short limit.
         if !self.is_complete && matches!(self.table, TableQueue::Untried) {
             manifest.limits.idle = manifest.limits.idle.min(INITIAL_IDLE_TIMEOUT);
         }
-        Ok(manifest)
+        Ok((manifest, offered))
     }
 
     /// Returns whether `explore` can use the manifest that [`Self::save`] writes.
@@ -510,6 +526,17 @@ impl Recording {
     }
 }
 
+/// Returns whether a process has called the server that was offered for `connection`.
+fn was_used(connection: &Sighting, manifest: &Manifest, runs: &[ObservedRun]) -> bool {
+    let Sighting::Connect { protocol, .. } = connection else {
+        return false;
+    };
+    manifest.dependencies.iter().any(|(name, dependency)| {
+        protocol.as_deref() == Some(dependency.protocol.key())
+            && runs.iter().any(|run| run.calls_to(name).next().is_some())
+    })
+}
+
 fn has_preset(manifest: &Manifest) -> bool {
     let mut dependencies = manifest.dependencies.values();
     dependencies.any(|dependency| dependency.preset.is_some())
@@ -708,5 +735,30 @@ async fn wait_for_a_worker(rehearsal: &Rehearsal, earlier: usize) {
             return;
         }
         rehearsal.timekeeper().pass(Duration::from_secs(1)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_offered_once_and_is_not_written_down_unless_it_is_used() {
+        let root = tempfile::tempdir().unwrap();
+        fs::write(root.path().join("package.json"), "bullmq").unwrap();
+        let text = "version: 1\nname: s\ndependencies: {}\nprocesses: { worker: { command: sh } }\n\
+            messages: { submit: { command: sh } }\n";
+        let mut recording = Recording::new(&root.path().join("rehearsal.yaml"), text);
+        let (manifest, offered) = recording.next_manifest().unwrap();
+        assert_eq!(manifest.dependencies.len(), 1);
+        assert!(!was_used(
+            offered.first().unwrap(),
+            &manifest,
+            &[ObservedRun::default()]
+        ));
+
+        recording.rounds += 1;
+        let (manifest, offered) = recording.next_manifest().unwrap();
+        assert!(manifest.dependencies.is_empty() && offered.is_empty());
     }
 }
