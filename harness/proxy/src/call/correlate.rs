@@ -91,6 +91,11 @@ pub trait Correlate {
         Vec::new()
     }
 
+    /// Returns whether a worker library uses the request to wait until there is a job to poll for.
+    fn awaits_jobs(&self, _: &Manifest, _: &DependencyName) -> bool {
+        false
+    }
+
     /// Returns whether this request submits a job, as defined by `messages.submit`.
     fn is_submission(&self, _: &Manifest, _: &DependencyName) -> bool {
         false

@@ -4,7 +4,7 @@
 //! `LPUSH jobs a b` has one part for `a` and one for `b`. Each part becomes a [`Subject`], which
 //! holds the IDs and other values that were found in that part.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,7 +14,9 @@ use rehearsal_manifest::lookup;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_manifest::protocol::redis::RedisConfig;
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
-use rehearsal_manifest::{CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage};
+use rehearsal_manifest::{
+    CaptureSource, CorrelationRule, Dependency, Manifest, Pattern, Selector, Stage,
+};
 use rehearsal_proxy::call::{CallContext, Correlate, IdCandidate, Subject};
 use rehearsal_proxy::intercept::Reply;
 
@@ -143,6 +145,31 @@ impl Correlate for RedisRequest {
     ) -> Vec<(String, u32)> {
         receive_requests(manifest, dependency, self)
     }
+
+    fn awaits_jobs(&self, manifest: &Manifest, dependency: &DependencyName) -> bool {
+        let known = manifest.dependencies.get(dependency);
+        let library = known.and_then(Dependency::library);
+        match (library, &self.commands[..]) {
+            (Some(library), [command]) if is_blocking_pop(command) => {
+                has_only_keys(command, &library.bookkeeping())
+            }
+            _ => false,
+        }
+    }
+}
+
+fn is_blocking_pop(command: &Command) -> bool {
+    command.name.starts_with('B') && command.is_receive()
+}
+
+/// Returns whether each key of `command` is one of `entries`, which may end with `*`.
+fn has_only_keys(command: &Command, entries: &BTreeSet<String>) -> bool {
+    command.keys().into_iter().all(|key| {
+        entries.iter().any(|entry| match entry.strip_suffix('*') {
+            Some(start) => key.starts_with(start.as_bytes()),
+            None => key == entry.as_bytes(),
+        })
+    })
 }
 
 /// Returns `true` if the command's name is `name`. If the pattern `key` is given, at least one of
@@ -428,5 +455,26 @@ fn select(part: &Part, selector: &Selector) -> Vec<String> {
                 .collect()
         }
         Selector::Header(..) | Selector::Path(_) => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_blocking_pop_from_a_key_of_the_library_awaits_jobs() {
+        let text = "{ version: 1, name: s, messages: { submit: { command: sh } },
+            dependencies: { redis: { protocol: redis, provide: embedded, address: 6379, uses: bullmq } },
+            processes: { worker: { command: sh, consumes: redis } } }";
+        let manifest = Manifest::parse(std::path::Path::new("rehearsal.yaml"), text).unwrap();
+        let awaits_jobs = |name: &str, key: &str| {
+            let command = Command::new(&[name.as_bytes(), key.as_bytes(), b"5"]);
+            RedisRequest::single(command).awaits_jobs(&manifest, &"redis".into())
+        };
+        assert!(awaits_jobs("BZPOPMIN", "bull:default:marker"));
+        assert!(!awaits_jobs("ZPOPMIN", "bull:default:marker"));
+        // A job that waits for a lock is still at work.
+        assert!(!awaits_jobs("BLPOP", "lock-signal:stock"));
     }
 }

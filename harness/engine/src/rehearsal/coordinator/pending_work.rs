@@ -306,7 +306,7 @@ impl PendingWorkTracker {
     /// receive messages from a queue does not count.
     fn has_open_work(state: &State, caller: &Caller) -> bool {
         let is_work = |(call, owner): (CallId, &Caller)| {
-            owner == caller && !state.activity.is_latest_receive(call)
+            owner == caller && !state.activity.is_idle_wait(call)
         };
         let mut held = state
             .interventions

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use rehearsal_core::ids::{CallId, Caller, DependencyName, Incarnation, RoleName};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, Incarnation, RoleName};
 use rehearsal_core::normalized::statement;
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Manifest, Ready};
@@ -37,6 +37,8 @@ pub(crate) struct Activity {
     /// tables are tracked.
     last_statements: HashMap<(Incarnation, DependencyName, SqlDigest), u64>,
     claim_statements: ClaimStatements,
+    /// The latest call on each connection that waits for jobs, but does not take one.
+    job_waits: BTreeMap<ConnectionId, CallId>,
     /// The processes that have made their `ready` call.
     ready: BTreeSet<Incarnation>,
     /// The consumers that have subscribed to a channel of the dependency that makes them ready.
@@ -61,6 +63,7 @@ impl Activity {
             receives: BTreeMap::new(),
             last_statements: HashMap::new(),
             claim_statements: ClaimStatements::default(),
+            job_waits: BTreeMap::new(),
             ready: BTreeSet::new(),
             subscribed: BTreeSet::new(),
             waiting_for_notice: BTreeSet::new(),
@@ -75,6 +78,13 @@ impl Activity {
     pub(crate) fn record_call(&mut self, call: &Call, began: u64) {
         // This comes first, because `record_work` must know whether the call is a poll.
         self.record_statement(call, began);
+        if call
+            .request
+            .inner()
+            .awaits_jobs(&self.manifest, &call.dependency)
+        {
+            self.job_waits.insert(call.connection, call.id);
+        }
         self.record_work(call);
         self.record_ticks(call, began);
     }
@@ -179,7 +189,12 @@ impl Activity {
         self.waiting_for_notice.contains(process)
     }
 
-    pub(crate) fn is_latest_receive(&self, call: CallId) -> bool {
+    /// Returns whether `call` can stay open while its caller is idle.
+    pub(crate) fn is_idle_wait(&self, call: CallId) -> bool {
+        self.is_latest_receive(call) || self.job_waits.values().any(|wait| *wait == call)
+    }
+
+    fn is_latest_receive(&self, call: CallId) -> bool {
         self.receives.values().any(|receive| receive.call == call)
     }
 
