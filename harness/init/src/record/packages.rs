@@ -47,14 +47,16 @@ impl Packages {
         used.find_map(|preset| preset.library_for(protocol))
     }
 
-    /// Returns the connections that the project's clients make with their default settings.
-    pub(super) fn likely_connections(&self) -> BTreeSet<Sighting> {
+    /// Returns the connections that the project's clients make with their default settings,
+    /// except those with a `known` protocol.
+    pub(super) fn likely_connections(&self, known: &[&str]) -> BTreeSet<Sighting> {
         let words = self.0.split(|letter: char| !letter.is_ascii_alphabetic());
         let words: BTreeSet<&str> = words.collect();
         let used = CLIENTS.into_iter().filter(|(protocol, _, names)| {
             names.split(' ').any(|name| words.contains(name)) || self.library(protocol).is_some()
         });
-        used.map(|(protocol, port, _)| Sighting::Connect {
+        let new = used.filter(|(protocol, ..)| !known.contains(protocol));
+        new.map(|(protocol, port, _)| Sighting::Connect {
             role: String::new(),
             address: format!("localhost:{port}"),
             protocol: Some(protocol.to_owned()),
@@ -68,7 +70,7 @@ mod tests {
     use super::*;
 
     fn addresses(text: &str) -> Vec<String> {
-        let connections = Packages(text.to_owned()).likely_connections();
+        let connections = Packages(text.to_owned()).likely_connections(&[]);
         let address = |sighting| match sighting {
             Sighting::Connect { address, .. } => Some(address),
             _ => None,
@@ -90,5 +92,14 @@ mod tests {
     fn other_packages_suggest_nothing() {
         // Celery installs `amqp` with any broker.
         assert!(addresses("gnupg\nbulletin\namqp==5.2").is_empty());
+    }
+
+    #[test]
+    fn a_known_server_is_not_suggested_again() {
+        assert!(
+            Packages("pg".to_owned())
+                .likely_connections(&["postgres"])
+                .is_empty()
+        );
     }
 }

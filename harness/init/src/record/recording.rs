@@ -71,6 +71,8 @@ pub struct Recording {
     unsupported: Vec<String>,
     shared_ports: Vec<String>,
     has_new_routes: bool,
+    /// Whether the last round lacked another server, and so could not use the offered ones.
+    repeats_offer: bool,
     /// Says which queue is missing from the manifest, and why.
     missing_queue: Option<String>,
 }
@@ -137,6 +139,7 @@ impl Recording {
             unsupported: Vec::new(),
             shared_ports: Vec::new(),
             has_new_routes: false,
+            repeats_offer: false,
             missing_queue: None,
         }
     }
@@ -184,6 +187,7 @@ impl Recording {
             let has_addresses = self.add_facts(|editor| addresses::add(editor, &path, &sightings));
             let has_routes = self.add_facts(|editor| edits::add_routes(editor, &manifest, runs));
             self.has_new_routes |= has_routes;
+            self.repeats_offer = !offered.is_empty() && result.is_err() && has_addresses;
             // A round with offered servers says nothing about the manifest without them.
             if (has_addresses || has_routes || !offered.is_empty()) && self.rounds < MAX_ROUNDS {
                 // A library and its consumers show even if the jobs fail. Each saves a round.
@@ -286,8 +290,15 @@ impl Recording {
     fn next_manifest(&self) -> Result<(Manifest, BTreeSet<Sighting>), ManifestError> {
         let mut manifest = Manifest::parse(&self.path, self.editor.text())?;
         let mut offered = BTreeSet::new();
-        if self.rounds == 0 && manifest.dependencies.is_empty() {
-            offered = Packages::read(&manifest.root).likely_connections();
+        if self.repeats_offer || self.rounds == 0 && manifest.dependencies.is_empty() {
+            let declared = manifest.dependencies.values();
+            let mut known: Vec<&str> = declared.map(|server| server.protocol.key()).collect();
+            // A migration shows its database before any process starts. With an offered one, it
+            // would leave no sign of having used it.
+            if !manifest.prepare.is_empty() {
+                known.push("postgres");
+            }
+            offered = Packages::read(&manifest.root).likely_connections(&known);
             let mut editor = self.editor.clone();
             addresses::add(&mut editor, &self.path, &offered);
             manifest = Manifest::parse(&self.path, editor.text())?;
