@@ -14,9 +14,10 @@ use rehearsal_core::state::digest;
 use serde::{Deserialize, Serialize};
 
 /// Globs for the ends of paths that tools change by themselves, although no input has changed.
-const IGNORED: [&str; 10] = [
+const IGNORED: [&str; 11] = [
     ".git",
     "__pycache__",
+    ".pytest_cache",
     rehearsal_manifest::sample::DIRECTORY,
     "hsperfdata_*",
     "go-build*",
