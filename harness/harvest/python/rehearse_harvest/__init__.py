@@ -25,13 +25,22 @@ installed = set()
 class Test:
     def __init__(self, name):
         self.name = name
-        self.samples = {}
+        self.samples = collections.defaultdict(list)
+        self.attempts = collections.Counter()
         self.files = {}
         # The sample of the latest request. It is saved only if a job follows.
         self.request = None
 
     def wants(self, key):
-        return key not in self.samples and counts[key] < hooks.SETTINGS["limit"]
+        limit = hooks.SETTINGS["limit"]
+        # One eager call passes three hooks. A loop must not read all rows in each of its rounds.
+        return counts[key] + len(self.samples[key]) < limit and self.attempts[key] < 3 * limit
+
+    def add(self, key, sample):
+        """Many tests run a job before it has work, and again after they have changed some rows."""
+        self.attempts[key] += 1
+        if all(earlier["tables"] != sample["tables"] for earlier in self.samples[key]):
+            self.samples[key].append(sample)
 
     def state(self):
         # `time.time` is looked up now, because a test may have frozen it.
@@ -43,11 +52,11 @@ def on_job(name, encode, is_enqueued):
     if current is None:
         return
     if is_enqueued and current.request and current.wants((name, "request")):
-        current.samples[name, "request"] = current.request
+        current.add((name, "request"), current.request)
         current.request = None
     if current.wants((name, "message")):
         with hooks.reporting(f"save a sample of `{name}`"):
-            current.samples[name, "message"] = {"message": encode(), **current.state()}
+            current.add((name, "message"), {"message": encode(), **current.state()})
 
 
 def on_request(request):
@@ -108,11 +117,15 @@ def end(has_passed):
     databases.connections.clear()
     if test is None or not has_passed:
         return
-    for (job, source), sample in test.samples.items():
-        name = hashlib.sha256(repr((test.name, job, source)).encode()).hexdigest()
-        path = os.path.join(hooks.SETTINGS["directory"], name)
-        with hooks.reporting(f"save a sample of `{job}`"):
-            with hooks.open_file(path, "w", encoding="utf-8") as file:
-                file.write(json.dumps({"version": 1, "job": job, "origin": test.name, **sample}, default=encode_bytes))
-            os.rename(path, f"{path}.json")
-            counts[job, source] += 1
+    for (job, source), samples in test.samples.items():
+        for number, sample in enumerate(samples):
+            with hooks.reporting(f"save a sample of `{job}`"):
+                save((test.name, job, source, number), {"version": 1, "job": job, "origin": test.name, **sample})
+                counts[job, source] += 1
+
+
+def save(identity, sample):
+    path = os.path.join(hooks.SETTINGS["directory"], hashlib.sha256(repr(identity).encode()).hexdigest())
+    with hooks.open_file(path, "w", encoding="utf-8") as file:
+        file.write(json.dumps(sample, default=encode_bytes))
+    os.rename(path, f"{path}.json")
