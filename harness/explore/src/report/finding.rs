@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
@@ -48,6 +49,8 @@ pub struct Finding {
     pub(crate) partition: Option<String>,
     /// The place of the fault in the source code, if it is known.
     pub(crate) place: Option<Place>,
+    /// The job and the call that the example's fault hits, if that job has a name.
+    origin: Option<(String, NormalizedCall)>,
 }
 
 /// How much a kind of damage matters to a reader. A finding leads with the lowest rank.
@@ -286,6 +289,7 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
         partition: kafka.partition(),
         title: wording::title(flow, &lead.window),
         place: Place::of(flow, &lead.window),
+        origin: origin(flow, &lead.window.example().test),
         damage: keys,
         shape: lead.diagnosis.shape(),
         owner,
@@ -294,6 +298,12 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
         cause: kafka_cause
             .or_else(|| Some(wording::cause(flow, &lead.window, lead.diagnosis.cause?))),
     }
+}
+
+fn origin(flow: &Flow, test: &TestCase) -> Option<(String, NormalizedCall)> {
+    let calls = flow.up_to(test.site.crash_point()?)?;
+    let delivery = calls.iter().rfind(|call| call.kind.is_delivery())?;
+    Some((delivery.job.clone()?, calls.last()?.call.clone()))
 }
 
 impl Finding {
@@ -316,6 +326,9 @@ impl Finding {
         let two = &other.tests[0];
         if self.is_inconclusive() != other.is_inconclusive() {
             return false;
+        }
+        if one.kind != two.kind && self.is_in_same_job(other) {
+            return true;
         }
         let is_shared = |key: &DamageKey| {
             other
@@ -349,6 +362,19 @@ impl Finding {
                     && one.kind != two.kind
             }
         }
+    }
+
+    /// Returns whether one fault at one call of one job does the same damage in both findings. Many
+    /// requests can lead to a job, and its bug has only one fix.
+    fn is_in_same_job(&self, other: &Self) -> bool {
+        self.origin.is_some()
+            && self.origin == other.origin
+            && self.tests[0].fault == other.tests[0].fault
+            && self.tests[0].against == other.tests[0].against
+            && self.damage[0].state == other.damage[0].state
+            && self.damage[0].kind == other.damage[0].kind
+            && self.shape == other.shape
+            && self.owner == other.owner
     }
 
     /// Merges `other`, which is the same bug, into this finding.
@@ -578,5 +604,28 @@ mod tests {
             describe("receive, insert a, insert b, ack", &outcomes).len(),
             2
         );
+    }
+
+    #[test]
+    fn a_bug_of_one_job_is_one_finding_whichever_request_leads_to_it() {
+        let count = |jobs: [Option<&str>; 2]| {
+            let mut plan = TestPlan::default();
+            let mut outcomes = Vec::new();
+            for (kind, job) in ["invite", "reset"].into_iter().zip(jobs) {
+                let mut flow = flow("receive, insert a, ack");
+                flow.kind = Some(kind.to_owned());
+                flow.calls[0].job = job.map(str::to_owned);
+                let test = TestCase {
+                    kind: flow.kind.clone(),
+                    ..after(Kill, "insert a")
+                };
+                outcomes.push(failed(test, &[(Duplicate, "a")]));
+                plan.flows.push(flow);
+            }
+            findings(&plan, &outcomes).len()
+        };
+        assert_eq!(count([Some("mail"), Some("mail")]), 1);
+        assert_eq!(count([Some("mail"), Some("push")]), 2);
+        assert_eq!(count([None, None]), 2);
     }
 }
