@@ -5,10 +5,12 @@
 //! | A write, a request or an enqueue | Every fault |
 //! | A read | One error for each actor and dependency |
 //! | A worker library's own call | The same, but for only one kind of message |
+//! | A call of a job that runs alike for several samples | The same, but for only one sample |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_manifest::sample::is_sample;
 
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
@@ -22,7 +24,7 @@ pub(crate) fn reduce(plan: &mut TestPlan) {
     let all = std::mem::take(&mut plan.tests);
     let mut is_kept: Vec<bool> = all
         .iter()
-        .map(|test| selection.admit(test, plan.flow_of(test)))
+        .map(|test| !is_repeated_job(test, plan) && selection.admit(test, plan.flow_of(test)))
         .collect();
     // A fault that was asked for must be tried on each process, even on one that only reads.
     let subject = |index: usize| (all[index].fault, all[index].site.owner());
@@ -51,6 +53,34 @@ pub(crate) fn reduce(plan: &mut TestPlan) {
             plan.coverage.left_out += 1;
         }
     }
+}
+
+/// Returns whether an earlier sample makes the process of `test` run the same jobs with the same calls.
+/// Dozens of requests can end in one job that sends a mail.
+fn is_repeated_job(test: &TestCase, plan: &TestPlan) -> bool {
+    // A job races with its request too, and that differs for each sample.
+    let Some(point) = test
+        .site
+        .crash_point()
+        .filter(|_| test.fault != FaultKind::Race)
+    else {
+        return false;
+    };
+    let Some(own) = sampled_work(plan.flow_of(test), &point.process) else {
+        return false;
+    };
+    let mut earlier = plan.flows.iter().take_while(|flow| flow.kind != test.kind);
+    earlier.any(|flow| sampled_work(flow, &point.process).as_ref() == Some(&own))
+}
+
+/// Returns the calls of `process` if `flow` is that of a sample, and the process takes a job with a name.
+fn sampled_work<'f>(flow: &'f Flow, process: &'f RoleName) -> Option<Vec<&'f FlowCall>> {
+    flow.kind.as_deref().filter(|kind| is_sample(kind))?;
+    let calls: Vec<_> = flow.calls_of(process.as_str()).collect();
+    let has_named_job = calls
+        .iter()
+        .any(|call| call.kind.is_delivery() && call.job.is_some());
+    has_named_job.then_some(calls)
 }
 
 /// A request or job: its kind of message, its process, and the deliveries of that process so far.
@@ -328,5 +358,26 @@ mod tests {
         });
         reduce(&mut early_ack);
         assert_eq!(early_ack.tests.len(), kills.len());
+    }
+
+    #[test]
+    fn a_job_that_runs_alike_for_two_samples_is_tested_for_the_first() {
+        let is_repeated = |fault, kinds: [&str; 2], jobs: [&str; 2]| {
+            let mut plan = plan(fault, "receive, update a", &kinds);
+            for (flow, job) in plan.flows.iter_mut().zip(jobs) {
+                flow.calls[0].job = Some(job.to_owned());
+            }
+            assert!(!is_repeated_job(&plan.tests[1], &plan));
+            is_repeated_job(&plan.tests[3], &plan)
+        };
+        let samples = ["mail#1", "mail#request1"];
+        assert!(is_repeated(FaultKind::Kill, samples, ["mail", "mail"]));
+        assert!(!is_repeated(FaultKind::Race, samples, ["mail", "mail"]));
+        assert!(!is_repeated(FaultKind::Kill, samples, ["mail", "push"]));
+        assert!(!is_repeated(
+            FaultKind::Kill,
+            ["pay", "ship"],
+            ["mail", "mail"]
+        ));
     }
 }
