@@ -35,11 +35,26 @@ fn without_ids(key: &str, host: &str) -> String {
     let parts = key.split(':').map(|part| {
         // Braces make a hash tag, in which asynq has the name of its queue.
         let name = braced(part).unwrap_or(part);
-        let is_variable = path::is_id(name) || is_data(name) || names_host(name, host);
-        if is_variable { ID } else { part }
+        let is_variable = |text| path::is_id(text) || is_data(text) || names_host(text, host);
+        match before_uuid(name) {
+            // Only these words show that `celery-task-meta-UUID` is a key of the library.
+            Some(words) if !is_variable(words) => format!("{words}{ID}"),
+            _ if is_variable(name) => ID.to_owned(),
+            _ => part.to_owned(),
+        }
     });
-    let key: Vec<&str> = parts.collect();
+    let key: Vec<String> = parts.collect();
     key.join(":").replace(char::is_whitespace, "_")
+}
+
+/// Returns the start of `part` if the rest is a UUID.
+fn before_uuid(part: &str) -> Option<&str> {
+    const UUID: &str = "00000000-0000-0000-0000-000000000000";
+    let (start, end) = part.split_at_checked(part.len().checked_sub(UUID.len())?)?;
+    let form = end
+        .chars()
+        .map(|c| if c.is_ascii_hexdigit() { '0' } else { c });
+    form.eq(UUID.chars()).then_some(start)
 }
 
 fn braced(part: &str) -> Option<&str> {
@@ -111,7 +126,12 @@ fn parts_match(expected: &str, actual: &str) -> bool {
     // A pattern can name its placeholder, as in `job:{id}`. If the key has braces too, both are hash tags.
     let is_placeholder = braced(expected).is_some() && braced(actual).is_none();
     // An ID may have been recognized in only one of the keys.
-    expected == actual || expected == ID || actual == ID || is_placeholder
+    let covers = |general: &str, other: &str| {
+        general
+            .strip_suffix(ID)
+            .is_some_and(|start| other.starts_with(start))
+    };
+    expected == actual || covers(expected, actual) || covers(actual, expected) || is_placeholder
 }
 
 #[cfg(test)]
@@ -167,5 +187,19 @@ mod tests {
         assert!(!keys_match("asynq:servers", "asynq:{sms}"));
         assert!(keys_match("asynq:{}:pending", "asynq:{sms}:pending"));
         assert!(keys_match("job:{id}", "job:first"));
+    }
+
+    #[test]
+    fn keeps_the_words_before_a_uuid() {
+        let normalized = |start| {
+            without_ids(
+                &format!("{start}0190b2c4-7d1e-7c3f-8a52-1b2c3d4e5f60"),
+                "box",
+            )
+        };
+        assert_eq!(normalized("celery-task-meta-"), "celery-task-meta-{}");
+        assert_eq!(["", "user-7-", "box-"].map(normalized), ["{}"; 3]);
+        assert!(keys_match("lock-{order}", &normalized("lock-")));
+        assert!(!keys_match("seen-{order}", &normalized("lock-")));
     }
 }
