@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
 use rehearsal_core::sql::updated_columns;
+use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
 use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::sql::SqlConfig;
@@ -286,6 +287,18 @@ impl Baseline {
 }
 
 impl Workload {
+    /// Returns whether the work may write files between its calls.
+    pub(crate) fn writes_files(&self) -> bool {
+        // A whole application creates its directories at startup, although few of its jobs use them.
+        if self.load.is_sample() {
+            return self
+                .expected
+                .effects()
+                .any(|(_, kind)| kind == StoreKind::Files);
+        }
+        self.runs[0].state.has_files()
+    }
+
     /// Derives a workload from its first two runs, if they show a job that works.
     async fn checked(
         context: &Context,

@@ -581,8 +581,11 @@ impl Planner<'_> {
             }
         };
         // No proxy sees which files a job uses, so any of its calls may separate two that conflict.
-        let is_in_doubt =
-            |point: &CrashPoint| (traces.has_files || request.thorough) && is_work(flow, point);
+        let is_in_doubt = |point: &CrashPoint| {
+            let held = flow.up_to(point).and_then(|mut calls| calls.pop());
+            let is_own = held.is_some_and(|call| !flow.is_library_call(call));
+            (traces.has_files && is_own || request.thorough) && is_work(flow, point)
+        };
         let mut tests = Vec::new();
         for other in flows
             .iter()

@@ -18,13 +18,20 @@ use crate::model::point::{CrashPoint, TestCase};
 use crate::plan::race::{is_read, is_write};
 use crate::plan::{TestPlan, priority};
 
+/// A fault in the second round of a loop already leaves a part of the work done.
+const MAX_SAMPLED_ROUNDS: u32 = 2;
+
 /// Removes the tests that rarely show anything that the others do not.
 pub(crate) fn reduce(plan: &mut TestPlan) {
     let mut selection = Selection::default();
     let all = std::mem::take(&mut plan.tests);
     let mut is_kept: Vec<bool> = all
         .iter()
-        .map(|test| !is_repeated_job(test, plan) && selection.admit(test, plan.flow_of(test)))
+        .map(|test| {
+            !is_repeated_job(test, plan)
+                && !is_late_in_loop(test)
+                && selection.admit(test, plan.flow_of(test))
+        })
         .collect();
     // A fault that was asked for must be tried on each process, even on one that only reads.
     let subject = |index: usize| (all[index].fault, all[index].site.owner());
@@ -53,6 +60,13 @@ pub(crate) fn reduce(plan: &mut TestPlan) {
             plan.coverage.left_out += 1;
         }
     }
+}
+
+/// Returns whether `test` only repeats an earlier round of a sample's loop. The number of rounds
+/// comes from the fixtures of a unit test, which the user has not chosen for this.
+fn is_late_in_loop(test: &TestCase) -> bool {
+    let round = test.points().map(|point| point.nth).min();
+    test.kind.as_deref().is_some_and(is_sample) && round > Some(MAX_SAMPLED_ROUNDS)
 }
 
 /// Returns whether an earlier sample makes the process of `test` run the same jobs with the same calls.
@@ -210,7 +224,7 @@ pub(crate) fn order<'f>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::for_tests::{flow, test};
+    use crate::for_tests::{flow, nth, test};
     use crate::model::flow::UsedLibrary;
 
     /// Plans `fault` at each of `calls` for each of `kinds`.
@@ -379,5 +393,18 @@ mod tests {
             ["pay", "ship"],
             ["mail", "mail"]
         ));
+    }
+
+    #[test]
+    fn only_the_loop_of_a_sample_ends_after_two_rounds() {
+        let is_late = |kind: &str, round| {
+            is_late_in_loop(&TestCase {
+                kind: Some(kind.to_owned()),
+                ..nth(test(FaultKind::Kill, "insert a"), round)
+            })
+        };
+        assert!(is_late("report#1", 3));
+        assert!(!is_late("report#1", 2));
+        assert!(!is_late("report", 3));
     }
 }

@@ -167,7 +167,7 @@ impl Tester {
             let traces = Traces {
                 first_message,
                 all_messages,
-                has_files: workload.runs[0].state.has_files(),
+                has_files: workload.writes_files(),
             };
             all.insert(load.clone(), traces);
         }
