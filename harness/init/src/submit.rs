@@ -61,7 +61,8 @@ pub(super) fn add(
         _ => {
             return Err(InitError::new(
                 format!(
-                    "invalid value `{spec}` for `--submit`: expected a request or a queue name"
+                    "invalid value `{spec}` for `--submit`: expected a request or a queue name, and then only a JSON body; \
+                     for a form, set `messages.submit.form` in the manifest"
                 ),
                 SUBMIT_HELP,
             ));
