@@ -32,7 +32,7 @@ use super::commands::Commands;
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
-use super::messages::{Contents, key_of, uuid_of};
+use super::messages::{Contents, key_of, slug_of, uuid_of};
 use super::observer::{Observer, RejectionCause};
 use super::plan::Plan;
 use super::process_error::ProcessError;
@@ -477,6 +477,7 @@ impl Client {
             "message.name" => Some(submission.content.as_str().to_owned()),
             "message.key" => Some(key_of(&submission.key)),
             "message.uuid" => Some(uuid_of(&submission.key)),
+            "message.slug" => Some(slug_of(&submission.key)),
             "message.kind" => self.contents.kind(&submission.content),
             _ if name.starts_with("setup.") => self.setup.get()?.get(name).cloned(),
             _ => self.dependencies.settings().get(name).cloned(),
@@ -852,5 +853,10 @@ mod tests {
         assert!(!fails(r#", "data": {"order": {"id": 7}}"#));
         assert!(!fails(r#", "id": 7"#));
         assert!(!is_graphql_failure(r#"{"errors": []}"#));
+    }
+
+    #[test]
+    fn a_slug_has_only_lowercase_letters_and_digits() {
+        assert_eq!(slug_of(&"Order-7".into()), "order7");
     }
 }

@@ -146,12 +146,19 @@ pub(super) fn key_of(message: &MessageName) -> String {
 }
 
 /// Returns the placeholder values that depend only on the message's name.
-pub(super) fn message_placeholders(message: &MessageName) -> [(&'static str, String); 3] {
+pub(super) fn message_placeholders(message: &MessageName) -> [(&'static str, String); 4] {
     [
         ("message.name", message.to_string()),
         ("message.key", key_of(message)),
         ("message.uuid", uuid_of(message)),
+        ("message.slug", slug_of(message)),
     ]
+}
+
+/// Returns a message's name in a form that a field such as a username accepts.
+pub(super) fn slug_of(message: &MessageName) -> String {
+    let name = message.as_str().to_ascii_lowercase();
+    name.replace(|c: char| !c.is_ascii_alphanumeric(), "")
 }
 
 /// Returns a message's UUID. The UUID is the same in every rehearsal.

@@ -697,7 +697,7 @@ impl Planner<'_> {
         };
         let fields = submit.body.as_object().into_iter().flatten();
         let is_id = |text: String| {
-            ["key", "uuid", "name"]
+            ["key", "uuid", "name", "slug"]
                 .iter()
                 .any(|field| text.contains(&format!("${{message.{field}}}")))
         };

@@ -81,6 +81,7 @@ impl Placeholders {
                 "message.name",
                 "message.key",
                 "message.uuid",
+                "message.slug",
                 "message.kind",
             ])
             .settings(names);
@@ -119,6 +120,7 @@ impl Placeholders {
                 "message.name",
                 "message.key",
                 "message.uuid",
+                "message.slug",
             ])
             .settings(names)
             .dependencies(names)
@@ -131,6 +133,7 @@ impl Placeholders {
             "message.name",
             "message.key",
             "message.uuid",
+            "message.slug",
             "message.kind",
         ])
     }
