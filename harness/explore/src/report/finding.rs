@@ -327,7 +327,7 @@ impl Finding {
         if self.is_inconclusive() != other.is_inconclusive() {
             return false;
         }
-        if one.kind != two.kind && self.is_in_same_job(other) {
+        if one.kind != two.kind && self.is_in_same_job(other) || self.needs_same_retry(other) {
             return true;
         }
         let is_shared = |key: &DamageKey| {
@@ -375,6 +375,23 @@ impl Finding {
             && self.damage[0].kind == other.damage[0].kind
             && self.shape == other.shape
             && self.owner == other.owner
+    }
+
+    /// Returns whether both findings say that one sampled job does not retry after an error of one
+    /// dependency. A whole application would otherwise get such a finding for each of its writes.
+    fn needs_same_retry(&self, other: &Self) -> bool {
+        let (Some((job, call)), Some((other_job, other_call))) = (&self.origin, &other.origin)
+        else {
+            return false;
+        };
+        let lacks_retry = |finding: &Self| {
+            finding.shape == Some(Shape::ErrorNotRetried) && finding.tests[0].load().is_sample()
+        };
+        lacks_retry(self)
+            && lacks_retry(other)
+            && self.owner == other.owner
+            && job == other_job
+            && call.dependency == other_call.dependency
     }
 
     /// Merges `other`, which is the same bug, into this finding.
@@ -627,5 +644,27 @@ mod tests {
         assert_eq!(count([Some("mail"), Some("mail")]), 1);
         assert_eq!(count([Some("mail"), Some("push")]), 2);
         assert_eq!(count([None, None]), 2);
+    }
+
+    #[test]
+    fn a_sampled_job_without_retries_is_one_finding() {
+        let count = |kind: &str| {
+            let mut flow = flow("receive, insert a, insert b, ack");
+            flow.kind = Some(kind.to_owned());
+            flow.calls[0].job = Some("report".to_owned());
+            let outcomes = [("insert a", "a"), ("insert b", "b")].map(|(call, table)| {
+                let test = TestCase {
+                    kind: flow.kind.clone(),
+                    ..test(Rejected, call)
+                };
+                failed(test, &[(Missing, table)])
+            });
+            let plan = TestPlan {
+                flows: vec![flow],
+                ..TestPlan::default()
+            };
+            findings(&plan, &outcomes).len()
+        };
+        assert_eq!(["report#1", "report"].map(count), [1, 2]);
     }
 }
