@@ -102,12 +102,23 @@ impl UsedFiles {
     /// Names the first file that has changed.
     pub(super) fn check(&self) -> io::Result<()> {
         for (path, content) in &self.files {
-            if Content::read(path, &self.root, matches!(content, Content::Names(_))) != *content {
-                return Err(io::Error::other(format!("{} has changed", path.display())));
+            let current = Content::read(path, &self.root, matches!(content, Content::Names(_)));
+            if current != *content {
+                return Err(io::Error::other(describe_change(path, content, &current)));
             }
         }
         Ok(())
     }
+}
+
+fn describe_change(path: &Path, before: &Content, after: &Content) -> String {
+    let path = path.display();
+    if let (Content::Names(before), Content::Names(after)) = (before, after)
+        && let Some(name) = after.difference(before).next()
+    {
+        return format!("`prepare` lists {path}, which has a new entry `{name}`");
+    }
+    format!("{path} has changed")
 }
 
 impl Content {
@@ -169,6 +180,14 @@ mod tests {
             fs::write(root.path().join(name), "new").unwrap();
             assert_eq!(used.check().is_err(), is_stale, "{name}");
         }
+    }
+
+    #[test]
+    fn a_new_file_in_a_listed_directory_is_named() {
+        let root = tempfile::tempdir().unwrap();
+        let used = prepared(root.path(), SystemTime::now).unwrap();
+        fs::write(root.path().join("migrations/2.sql"), "new").unwrap();
+        assert!(used.check().unwrap_err().to_string().contains("`2.sql`"));
     }
 
     #[test]
