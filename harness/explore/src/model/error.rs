@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use rehearsal_core::ids::RoleName;
 use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_manifest::Manifest;
+use rehearsal_manifest::sample::SEPARATOR;
 use rehearsal_run::Exit;
 use rehearsal_run::accepted::FileError;
 
@@ -58,8 +59,12 @@ pub enum ExploreError {
     #[error("unknown process `{name}`")]
     UnknownProcess { name: String, known: Vec<String> },
     /// `--job` names nothing that runs.
-    #[error("no action or sample leads to the job `{0}`")]
-    UnknownJob(String),
+    #[error("no action or sample leads to the job `{name}`")]
+    UnknownJob {
+        name: String,
+        /// The name of a sampled job that is `name` with its module.
+        full_name: Option<String>,
+    },
     /// The manifest has only samples, and none of them works.
     #[error("no sample works even without faults:\n{}", .0.iter().map(|sample| format!("`{}`: {}", sample.name, sample.reason)).collect::<Vec<_>>().join("\n"))]
     NoUsableSample(Vec<SkippedSample>),
@@ -72,6 +77,14 @@ pub enum ExploreError {
 }
 
 impl ExploreError {
+    /// Returns the error for `--job name`, given the names of all actions and samples.
+    pub(crate) fn unknown_job<'a>(name: String, kinds: impl Iterator<Item = &'a String>) -> Self {
+        let suffix = format!(".{name}");
+        let mut jobs = kinds.filter_map(|kind| kind.split(SEPARATOR).next());
+        let full_name = jobs.find(|job| job.ends_with(&suffix)).map(str::to_owned);
+        Self::UnknownJob { name, full_name }
+    }
+
     /// Checks that `manifest` has each of the `processes` to test.
     ///
     /// # Errors
@@ -94,7 +107,7 @@ impl ExploreError {
         match self {
             Self::FailsWithoutFaults { mark, .. } => mark.exit(),
             Self::Rehearsal(RehearsalError::NoSubmit)
-            | Self::UnknownJob(_)
+            | Self::UnknownJob { .. }
             | Self::UnknownIgnore { .. }
             | Self::UnknownProcess { .. }
             | Self::UnknownPoint(_) => Exit::Invalid,
@@ -142,7 +155,11 @@ impl ExploreError {
                      add `explore: {{ may_do_nothing: [{kind}] }}` to the manifest"
                 ));
             }
-            Self::UnknownJob(_) => {
+            Self::UnknownJob {
+                full_name: Some(full_name),
+                ..
+            } => return Some(format!("did you mean `{full_name}`?")),
+            Self::UnknownJob { .. } => {
                 "use the name under which the library registers the job, or that of a file in rehearsal-samples without `.json`"
             }
             Self::UnknownPoint(_) => {
@@ -186,5 +203,18 @@ impl ExploreError {
     /// Returns whether the harness or its environment failed, and not the system under test.
     pub(crate) fn is_harness_error(&self) -> bool {
         self.exit() == Exit::HarnessError
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_without_its_module_gets_the_full_name() {
+        let kinds = ["shop.reship#1", "shop.ship#request1"].map(str::to_owned);
+        let help = |name: &str| ExploreError::unknown_job(name.to_owned(), kinds.iter()).help();
+        assert_eq!(help("ship").unwrap(), "did you mean `shop.ship`?");
+        assert!(!help("hip").unwrap().contains("did you mean"));
     }
 }

@@ -75,7 +75,8 @@ impl Behavior {
             })
         };
         if let Some(name) = request.job_names.iter().find(|name| !is_found(name)) {
-            return Err(ExploreError::UnknownJob(name.clone()));
+            let kinds = environment.manifest().messages.kinds.keys();
+            return Err(ExploreError::unknown_job(name.clone(), kinds));
         }
         behavior.flows = flows;
         behavior.equivalent_kinds = merge_kinds(environment.manifest(), &mut behavior.flows);
@@ -273,7 +274,9 @@ fn find_baseline(
     let (context, sender) = new_context(environment, request, may_fork);
     let loads = loads(&context);
     if loads.is_empty() {
-        return Err(ExploreError::UnknownJob(request.job_names.join("`, `")));
+        let names = request.job_names.join("`, `");
+        let kinds = environment.manifest().messages.kinds.keys();
+        return Err(ExploreError::unknown_job(names, kinds));
     }
     let job_context = context.clone();
     let job = move |slot: &Slot| {
