@@ -73,19 +73,36 @@ pub(super) fn init(
 /// Tells the user what is left to do. `has_passed` is the result of the recording, if there was one.
 fn next_steps(gaps: &[impl std::fmt::Display], has_passed: Option<bool>) -> String {
     let mut text = String::new();
+    // A system that has run can lack only its workload, as it does before `harvest`.
+    if has_passed == Some(true) {
+        for gap in gaps {
+            let _ = writeln!(text, "\nthe system starts; to give it work, {gap}");
+        }
+        return text;
+    }
     if !gaps.is_empty() {
         text += "\nthe system cannot run until you fill in these gaps:\n";
         for (gap, number) in gaps.iter().zip(1..) {
             let _ = writeln!(text, "{number}. {gap}");
         }
     }
-    let has_gaps = !gaps.is_empty();
     let lead = match has_passed {
-        Some(true) if has_gaps => "after an edit, ",
-        Some(true) => return text,
-        _ if has_gaps => "then ",
-        Some(false) => "the recording has failed; after you have fixed the cause, ",
+        _ if !gaps.is_empty() => "then ",
+        Some(_) => "the recording has failed; after you have fixed the cause, ",
         None => "",
     };
     text + lead + "run `rehearse init` to complete the manifest\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_system_that_starts_needs_no_second_init() {
+        let gaps = ["run `rehearse harvest`"];
+        assert!(!next_steps(&gaps, Some(true)).contains("rehearse init"));
+        assert!(next_steps(&gaps, Some(true)).contains(gaps[0]));
+        assert!(next_steps(&gaps, Some(false)).contains("rehearse init"));
+    }
 }

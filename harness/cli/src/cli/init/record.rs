@@ -47,7 +47,10 @@ pub(super) fn record(
     let mut output = String::new();
     let mut problems = None;
     if let Ok((manifest, runs)) = &completed {
-        output += &table(manifest, runs, &Recording::submitted(manifest), sql);
+        // The table counts calls for each message.
+        if manifest.messages.can_be_submitted() {
+            output += &table(manifest, runs, &Recording::submitted(manifest), sql);
+        }
         problems = runs
             .iter()
             .map(|run| &run.problems)
