@@ -170,6 +170,16 @@ pub(super) fn environment(options: &Options) -> Result<Environment, InitError> {
                 "check the path in `--env-file`",
             )
         })?;
+        // It would count as an unset variable, so `${scratch}/media` would become the real `/media`.
+        if text.contains("${scratch}") {
+            return Err(InitError::new(
+                format!(
+                    "{} uses `${{scratch}}`, but an env file has no placeholders",
+                    file.display()
+                ),
+                "pass that variable as `--env 'NAME=${scratch}/path'`",
+            ));
+        }
         let variables = parse_env_file(&text, &BTreeMap::new()).into_iter();
         environment.extend(variables.map(|(name, value)| (name, literal(&value))));
     }

@@ -212,6 +212,14 @@ fn gaps_are_marked_and_nothing_is_recorded() {
 }
 
 #[test]
+fn an_env_file_cannot_turn_the_scratch_directory_into_the_root() {
+    let files = [(".env", "MEDIA_ROOT=${scratch}/media")];
+    let outcome = init(&files, &["--process=worker=shop", "--env-file=.env"]);
+    assert_eq!(outcome.code, Some(2), "{}", outcome.printed);
+    assert_eq!(outcome.manifest, "");
+}
+
+#[test]
 fn commands_get_only_the_given_variables_and_a_cache() {
     let files = [
         (
