@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use rehearsal_core::text::plural;
 use rehearsal_manifest::sample::SEPARATOR;
 
 /// A sample that has been replayed.
@@ -52,12 +53,44 @@ pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     kept
 }
 
+/// Returns the lines that say for how many job types a sample works, and why each other one has none.
+/// `registered` has all job types of the application, and is empty if they are unknown.
+pub fn summarize(kept: &[Candidate], registered: &BTreeSet<String>) -> Vec<String> {
+    let mut lines = Vec::new();
+    // A sample also runs the jobs that its own job enqueues.
+    let mut working = BTreeSet::new();
+    for Candidate { name, effects, .. } in kept {
+        match effects {
+            Ok(effects) => working.extend(effects.intersection(registered)),
+            Err(reason) => lines.push(format!("? no sample of its job works; {name}: {reason}")),
+        }
+    }
+    if registered.is_empty() {
+        return lines;
+    }
+    let is_sampled = |job: &str| kept.iter().any(|candidate| candidate.job() == job);
+    let unreached: Vec<&str> = registered
+        .iter()
+        .filter(|job| !working.contains(job) && !is_sampled(job))
+        .map(String::as_str)
+        .collect();
+    if !unreached.is_empty() {
+        lines.push(format!(
+            "? no passing test or request has reached `{}`",
+            unreached.join("`, `")
+        ));
+    }
+    let total = plural(registered.len(), "job type");
+    lines.push(format!("samples work for {} of {total}", working.len()));
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// Each letter is an effect, and a sample without any does not work.
-    fn kept(samples: &[(&str, &str)]) -> Vec<String> {
+    fn selected(samples: &[(&str, &str)]) -> Vec<Candidate> {
         let candidates = samples.iter().map(|(name, letters)| Candidate {
             name: (*name).to_owned(),
             is_request: name.contains("request"),
@@ -66,9 +99,22 @@ mod tests {
                 .ok_or_else(String::new),
         });
         select(candidates.collect())
-            .into_iter()
-            .map(|candidate| candidate.name)
-            .collect()
+    }
+
+    fn kept(samples: &[(&str, &str)]) -> Vec<String> {
+        let kept = selected(samples).into_iter();
+        kept.map(|candidate| candidate.name).collect()
+    }
+
+    #[test]
+    fn the_summary_accounts_for_every_job_type() {
+        let kept = selected(&[("a#1", "abx"), ("c#1", "")]);
+        let registered = ["a", "b", "c", "d"].map(str::to_owned).into();
+        let lines = summarize(&kept, &registered);
+        assert!(lines[0].contains("c#1"));
+        assert!(lines[1].ends_with("reached `d`"));
+        assert!(lines[2].ends_with("2 of 4 job types"));
+        assert_eq!(summarize(&kept, &BTreeSet::new()), lines[..1]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `rehearse harvest`: collects samples, replays them, and keeps those that are worth exploring.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::num::NonZeroUsize;
@@ -12,7 +12,7 @@ use rehearsal_engine::rehearsal::RehearsalInfo;
 use rehearsal_explore::{Replay, Request};
 use rehearsal_gherkin::{RunInfo, RunOptions, new_run_id};
 use rehearsal_harvest::{
-    Candidate, HarvestError, Recorded, Store, record_requests, run_tests, select,
+    Candidate, HarvestError, Recorded, Store, record_requests, run_tests, select, summarize,
 };
 use rehearsal_init::record::Recording;
 use rehearsal_manifest::Manifest;
@@ -93,14 +93,12 @@ pub(super) fn harvest(
         return Ok(Exit::Inconclusive);
     }
     store.arrange(|_| true)?;
-    let candidates = replay_all(application, &manifest, &run, console)?;
+    let (candidates, registered) = replay_all(application, &manifest, &run, console)?;
     let total = plural(candidates.len(), "sample");
     let kept = select(candidates);
     store.arrange(|name| kept.iter().any(|candidate| candidate.name == name))?;
-    for Candidate { name, effects, .. } in &kept {
-        if let Err(reason) = effects {
-            console.print(&format!("? no sample of its job works; {name}: {reason}\n"));
-        }
+    for line in summarize(&kept, &registered) {
+        console.print(&format!("{line}\n"));
     }
     let working = kept
         .iter()
@@ -184,12 +182,14 @@ fn from_requests(
 }
 
 /// Replays every sample. Adds the missing stubs to the manifest's file, and replays their samples again.
+/// Returns the results, and the job types of the application.
 fn replay_all(
     application: &Application,
     manifest: &Manifest,
     run: &RunInfo,
     console: &mut Console,
-) -> Result<Vec<Candidate>, CommandError> {
+) -> Result<(Vec<Candidate>, BTreeSet<String>), CommandError> {
+    let mut registered = BTreeSet::new();
     // The latest replay of each sample, and whether the sample is a request rather than a message.
     let mut replays: BTreeMap<String, (Replay, bool)> = BTreeMap::new();
     let path = &manifest.path;
@@ -216,7 +216,9 @@ fn replay_all(
             ..run.clone()
         });
         let mut requests = Vec::new();
-        for mut replay in replay_round(application, &manifest, &run, &names, console)? {
+        let (results, jobs) = replay_round(application, &manifest, &run, &names, console)?;
+        registered.extend(jobs);
+        for mut replay in results {
             requests.append(&mut replay.requests);
             let is_request = !manifest.messages.submit_of(Some(&replay.name)).is_direct();
             replays.insert(replay.name.clone(), (replay, is_request));
@@ -241,7 +243,7 @@ fn replay_all(
             is_request,
             effects,
         });
-    Ok(candidates.collect())
+    Ok((candidates.collect(), registered))
 }
 
 fn replay_round(
@@ -250,7 +252,7 @@ fn replay_round(
     run: &Arc<RunInfo>,
     names: &[String],
     console: &mut Console,
-) -> Result<Vec<Replay>, CommandError> {
+) -> Result<(Vec<Replay>, BTreeSet<String>), CommandError> {
     console.print(&format!("replaying {}\n", plural(names.len(), "sample")));
     let suite = Arc::new(application.suite_from_manifest(manifest.clone()));
     let request = Request {
@@ -259,7 +261,7 @@ fn replay_round(
     };
     let interrupt = console.interrupt.clone();
     let mut replays = Vec::new();
-    with_environment(&suite, run, console, |environment, console| {
+    let registered = with_environment(&suite, run, console, |environment, console| {
         let mut on_replay = |replay: Replay| {
             let result = replay
                 .effects
@@ -284,5 +286,5 @@ fn replay_round(
         )
     })?
     .ok_or_else(interrupted)?;
-    Ok(replays)
+    Ok((replays, registered))
 }

@@ -34,7 +34,8 @@ pub struct Replay {
     pub may_need_stub: bool,
 }
 
-/// Replays the samples with these `names` in parallel, and passes each result to `on_replay`.
+/// Replays the samples with these `names` in parallel, and passes each result to `on_replay`. Returns
+/// all job types of the application, or none if they are unknown.
 ///
 /// # Errors
 /// If the system does not start, or the run is interrupted.
@@ -44,7 +45,7 @@ pub fn replay(
     names: &[String],
     interrupt: &Interrupt,
     on_replay: &mut dyn FnMut(Replay),
-) -> Result<(), ExploreError> {
+) -> Result<BTreeSet<String>, ExploreError> {
     let (context, routine) = new_context(environment, request, request.fork);
     let idle_context = context.clone();
     let observe_idle = move |slot: &Slot| slot.block_on(run_controls(&idle_context, &routine, &[]));
@@ -65,7 +66,7 @@ pub fn replay(
     if interrupt.is_raised() {
         Err(ExploreError::Interrupted)
     } else {
-        Ok(())
+        Ok(controls.registered_jobs.clone())
     }
 }
 
