@@ -14,6 +14,8 @@ from . import clients, databases, hooks, libraries
 
 # A larger file would be copied into every rehearsal.
 MAX_FILE_SIZE = 16 << 20
+# A loop over recipients must leave some of a job's samples to other tests.
+MAX_WITH_EQUAL_ROWS = 2
 
 # The test that is running.
 current = None
@@ -37,9 +39,10 @@ class Test:
         return counts[key] + len(self.samples[key]) < limit and self.attempts[key] < 3 * limit
 
     def add(self, key, sample):
-        """Many tests run a job before it has work, and again after they have changed some rows."""
+        """Many tests run a job without work or as a dry run, and then again with other rows or arguments."""
         self.attempts[key] += 1
-        if all(earlier["tables"] != sample["tables"] for earlier in self.samples[key]):
+        messages = [earlier.get("message") for earlier in self.samples[key] if earlier["tables"] == sample["tables"]]
+        if sample.get("message") not in messages and len(messages) < MAX_WITH_EQUAL_ROWS:
             self.samples[key].append(sample)
 
     def state(self):

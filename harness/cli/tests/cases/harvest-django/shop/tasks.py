@@ -20,7 +20,9 @@ def charge(order):
 
 
 @app.task(name="expire")
-def expire():
+def expire(dry_run=False):
+    if dry_run:
+        return
     orders(created__lt=timezone.now() - F("validity")).update(status="expired")
 
 

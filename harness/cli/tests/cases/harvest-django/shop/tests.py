@@ -22,6 +22,7 @@ class ShopTest(TestCase):
 
     def test_old_order_expires(self):
         Order.objects.update(created=self.order.created - timedelta(hours=2))
+        tasks.expire(dry_run=True)
         tasks.expire()
 
     @mock.patch("shop.tasks.export")
