@@ -14,7 +14,7 @@ pub(super) fn tokens(statement: &str) -> Vec<String> {
             Token::Word(word) => word.to_lowercase(),
             Token::Quoted(name) => word(name),
             Token::Text { .. } | Token::Number(_) | Token::Parameter(_) | Token::Symbol(VALUE) => {
-                if ends_with_unary_sign(&tokens) {
+                while ends_with_unary_sign(&tokens) {
                     tokens.pop();
                 }
                 VALUE.to_owned()

@@ -62,6 +62,7 @@ fn normalizes_values_names_and_lists() {
         ("ROLLBACK TO SAVEPOINT s_140_x1", "rollback to savepoint ?"),
         ("select $x$ a; b $x$, tries - 1", "select ?, tries - ?"),
         ("select $1::uuid", "select ?::uuid"),
+        ("select (- -1), tries - -1", "select (?), tries - ?"),
     ] {
         assert_eq!(statement::normalize(one), normalized, "{one}");
     }
