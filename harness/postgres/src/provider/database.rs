@@ -26,7 +26,7 @@ use super::account;
 use super::connection_log::LoggedConnection;
 use super::error::describe_error;
 use super::queries::wrap_as_json;
-use super::queue_tables::{LIMIT_LOCK_WAITS, PgTables};
+use super::queue_tables::PgTables;
 use super::state::{Baseline, StateReader};
 use super::template_database::{TemplateDatabase, application_name, quote_identifier};
 use crate::proxy::{DatabaseState, PreparedTransactions, open_for_database};
@@ -60,8 +60,8 @@ pub(super) struct Database {
     on_shared_server: bool,
     /// The pool for the manifest's queries. It has one connection, so all queries share a session.
     pool: PgPool,
-    /// The pool for [`Self::watcher`], which runs concurrently with the manifest's queries.
-    watcher_pool: PgPool,
+    /// The connections of [`Self::watcher`], which runs concurrently with the manifest's queries.
+    tables: PgTables,
     /// The transactions that any session has prepared for two-phase commit (`PREPARE TRANSACTION`).
     prepared: PreparedTransactions,
     /// Tracks the rows of the tables that serve as queues.
@@ -102,24 +102,15 @@ impl Database {
         let pool = PgPoolOptions::new()
             .max_connections(1)
             .connect_lazy_with(template.options(&name));
-        let watcher_pool = PgPoolOptions::new()
-            .max_connections(2)
-            .after_connect(|connection, _| {
-                Box::pin(async move { connection.execute(LIMIT_LOCK_WAITS).await.map(drop) })
-            })
-            .connect_lazy_with(template.options(&name));
-        let tables = PgTables {
-            pool: watcher_pool.clone(),
-            queues,
-        };
+        let tables = PgTables::new(template.options(&name), queues);
         Ok(Self {
             state: StateReader::new(template.options(&name), baseline),
             template,
             name,
             on_shared_server: request.shared,
-            watcher: Arc::new(TableWatcher::new(context, Box::new(tables))),
+            watcher: Arc::new(TableWatcher::new(context, Box::new(tables.clone()))),
             pool,
-            watcher_pool,
+            tables,
             prepared: PreparedTransactions::default(),
             advanced: OnceLock::new(),
         })
@@ -178,7 +169,7 @@ impl Database {
     async fn disconnect(&self) {
         tokio::join!(
             self.pool.close(),
-            self.watcher_pool.close(),
+            self.tables.disconnect(),
             self.state.disconnect()
         );
     }

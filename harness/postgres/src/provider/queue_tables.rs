@@ -1,16 +1,17 @@
 //! Reads and changes the tables that serve as queues.
 
 use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
 use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_sql::table::{Mirror, QueueTables, Row, Scan, ScannedBucket, TableError};
 use sqlx::error::DatabaseError;
-use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, PgExecutor, PgPool, Row as _};
+use sqlx::postgres::{PgConnectOptions, PgConnection, PgPoolOptions, PgRow};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgExecutor, PgPool, Row as _};
 
 /// See [`QueueTables`] for the reason.
-pub(super) const LIMIT_LOCK_WAITS: &str = "SET lock_timeout = '100ms'";
+const LIMIT_LOCK_WAITS: &str = "SET lock_timeout = '100ms'";
 
 /// The number of buckets that row IDs are hashed into. Must be a power of two.
 const BUCKETS: u32 = 512;
@@ -19,13 +20,58 @@ const BUCKETS: u32 = 512;
 const BLOCKS_READS_SQL: &str = "select exists (select from pg_locks where pid = $1 \
     and mode = 'AccessExclusiveLock' and relation in (select to_regclass(unnest($2::text[]))))";
 
-#[derive(Debug)]
+/// The queue tables of one database. Clones share their connections.
+#[derive(Clone, Debug)]
 pub(super) struct PgTables {
-    pub(super) pool: PgPool,
-    pub(super) queues: Vec<TableQueue>,
+    pool: PgPool,
+    /// The idle connection for scans. A scan follows every write, and a pool would add two pings to
+    /// each. A cancelled scan closes the connection, because it is not put back.
+    scanner: Arc<Mutex<Option<PgConnection>>>,
+    queues: Vec<TableQueue>,
 }
 
 impl PgTables {
+    /// Connects only at the first query.
+    pub(super) fn new(options: PgConnectOptions, queues: Vec<TableQueue>) -> Self {
+        let pool = PgPoolOptions::new()
+            .max_connections(2)
+            .after_connect(|connection, _| {
+                Box::pin(async move { connection.execute(LIMIT_LOCK_WAITS).await.map(drop) })
+            })
+            .connect_lazy_with(options);
+        Self {
+            pool,
+            scanner: Arc::default(),
+            queues,
+        }
+    }
+
+    pub(super) async fn disconnect(&self) {
+        self.pool.close().await;
+        let idle = self.scanner().take();
+        if let Some(connection) = idle {
+            let _ = connection.close().await;
+        }
+    }
+
+    fn scanner(&self) -> MutexGuard<'_, Option<PgConnection>> {
+        self.scanner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn try_scan(&self, queue: &TableQueue, known: &Mirror) -> sqlx::Result<Scan> {
+        let idle = self.scanner().take();
+        let mut connection = match idle {
+            Some(connection) => connection,
+            // The pool waits for a server that is restarting.
+            None => self.pool.acquire().await?.detach(),
+        };
+        let scanned = self.scan_with(&mut connection, queue, known).await;
+        if scanned.as_ref().err().is_none_or(is_lock_timeout) {
+            *self.scanner() = Some(connection);
+        }
+        scanned
+    }
+
     async fn scan_with(
         &self,
         connection: impl PgExecutor<'_>,
@@ -51,9 +97,9 @@ impl QueueTables for PgTables {
         known: &'a Mirror,
     ) -> BoxFuture<'a, Result<Scan, TableError>> {
         run(async {
-            match self.scan_with(&self.pool, queue, known).await {
-                // The server has crashed. The pool waits for it to restart.
-                Err(sqlx::Error::Io(_)) => self.scan_with(&self.pool, queue, known).await,
+            match self.try_scan(queue, known).await {
+                // The server may have crashed or ended the session. The next attempt reconnects.
+                Err(error) if !is_lock_timeout(&error) => self.try_scan(queue, known).await,
                 scanned => scanned,
             }
         })
@@ -125,13 +171,19 @@ fn run<'a, T>(
     query: impl Future<Output = sqlx::Result<T>> + Send + 'a,
 ) -> BoxFuture<'a, Result<T, TableError>> {
     Box::pin(async {
-        query.await.map_err(
-            |error| match error.as_database_error().and_then(DatabaseError::code) {
-                Some(code) if code == "55P03" => TableError::Locked(error.to_string()),
-                _ => TableError::Other(error.to_string()),
-            },
-        )
+        query.await.map_err(|error| {
+            if is_lock_timeout(&error) {
+                TableError::Locked(error.to_string())
+            } else {
+                TableError::Other(error.to_string())
+            }
+        })
     })
+}
+
+fn is_lock_timeout(error: &sqlx::Error) -> bool {
+    let code = error.as_database_error().and_then(DatabaseError::code);
+    code.is_some_and(|code| code == "55P03")
 }
 
 /// Returns the query that scans a queue for waiting and in-flight rows. It also selects such rows
