@@ -12,6 +12,6 @@ mod test_run;
 
 pub use error::HarvestError;
 pub use requests::{Recorded, record_requests};
-pub use selection::{Candidate, select, summarize};
+pub use selection::{Candidate, describe_partial_failures, select, summarize};
 pub use store::Store;
 pub use test_run::{TestRun, run_tests};

@@ -53,6 +53,28 @@ pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     kept
 }
 
+/// Returns a line for each job that has both a working and a failing sample. [`select`] drops the
+/// failing one, which may be the only one that takes a certain path through the job.
+pub fn describe_partial_failures(candidates: &[Candidate]) -> Vec<String> {
+    let mut partly_working: BTreeSet<&str> = candidates
+        .iter()
+        .filter(|candidate| candidate.effects.is_ok())
+        .map(Candidate::job)
+        .collect();
+    let mut lines = Vec::new();
+    for candidate in candidates {
+        if let Err(reason) = &candidate.effects
+            && partly_working.remove(candidate.job())
+        {
+            let name = &candidate.name;
+            lines.push(format!(
+                "? only some samples of its job work, so a path may stay untested; {name}: {reason}"
+            ));
+        }
+    }
+    lines
+}
+
 /// Returns the lines that say for how many job types a sample works, and why each other one has none.
 /// `registered` has all job types of the application, and is empty if they are unknown.
 pub fn summarize(kept: &[Candidate], registered: &BTreeSet<String>) -> Vec<String> {
@@ -90,7 +112,7 @@ mod tests {
     use super::*;
 
     /// Each letter is an effect, and a sample without any does not work.
-    fn selected(samples: &[(&str, &str)]) -> Vec<Candidate> {
+    fn candidates(samples: &[(&str, &str)]) -> Vec<Candidate> {
         let candidates = samples.iter().map(|(name, letters)| Candidate {
             name: (*name).to_owned(),
             is_request: name.contains("request"),
@@ -98,23 +120,31 @@ mod tests {
                 .then(|| letters.chars().map(String::from).collect())
                 .ok_or_else(String::new),
         });
-        select(candidates.collect())
+        candidates.collect()
     }
 
     fn kept(samples: &[(&str, &str)]) -> Vec<String> {
-        let kept = selected(samples).into_iter();
+        let kept = select(candidates(samples)).into_iter();
         kept.map(|candidate| candidate.name).collect()
     }
 
     #[test]
     fn the_summary_accounts_for_every_job_type() {
-        let kept = selected(&[("a#1", "abx"), ("c#1", "")]);
+        let kept = select(candidates(&[("a#1", "abx"), ("c#1", "")]));
         let registered = ["a", "b", "c", "d"].map(str::to_owned).into();
         let lines = summarize(&kept, &registered);
         assert!(lines[0].contains("c#1"));
         assert!(lines[1].ends_with("reached `d`"));
         assert!(lines[2].ends_with("2 of 4 job types"));
         assert_eq!(summarize(&kept, &BTreeSet::new()), lines[..1]);
+    }
+
+    #[test]
+    fn a_dropped_failure_is_named_once_for_its_job() {
+        let samples = [("a#1", "x"), ("a#2", ""), ("a#3", ""), ("b#1", "")];
+        let lines = describe_partial_failures(&candidates(&samples));
+        assert_eq!(lines.len(), 1);
+        assert!(lines[0].contains("a#2"));
     }
 
     #[test]

@@ -12,7 +12,8 @@ use rehearsal_engine::rehearsal::RehearsalInfo;
 use rehearsal_explore::{Replay, Request};
 use rehearsal_gherkin::{RunInfo, RunOptions, new_run_id};
 use rehearsal_harvest::{
-    Candidate, HarvestError, Recorded, Store, record_requests, run_tests, select, summarize,
+    Candidate, HarvestError, Recorded, Store, describe_partial_failures, record_requests,
+    run_tests, select, summarize,
 };
 use rehearsal_init::record::Recording;
 use rehearsal_manifest::Manifest;
@@ -95,6 +96,9 @@ pub(super) fn harvest(
     store.arrange(|_| true)?;
     let (candidates, registered) = replay_all(application, &manifest, &run, console)?;
     let total = plural(candidates.len(), "sample");
+    for line in describe_partial_failures(&candidates) {
+        console.print(&format!("{line}\n"));
+    }
     let kept = select(candidates);
     store.arrange(|name| kept.iter().any(|candidate| candidate.name == name))?;
     for line in summarize(&kept, &registered) {
