@@ -347,6 +347,7 @@ impl Session {
             ended: !open || !reply.durable.is_empty(),
             open,
             returned,
+            tags: reply.tags.clone(),
         };
         (reply, summary)
     }

@@ -266,6 +266,7 @@ impl RoundTrip {
             ended: status != TransactionStatus::Open || !self.durable.is_empty(),
             open: status == TransactionStatus::Open,
             returned: std::mem::take(&mut self.returned),
+            tags: self.tags.clone(),
         }
     }
 

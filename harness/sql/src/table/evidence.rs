@@ -38,6 +38,8 @@ fn fields(value: &str) -> impl Iterator<Item = &str> {
 pub(super) struct Evidence {
     /// Whether the transaction did more than plain reads (see `is_plain_read`).
     has_side_effects: bool,
+    /// Whether a statement has, or may have, changed or returned a row.
+    has_rows: bool,
     queues: Vec<QueueEvidence>,
 }
 
@@ -144,10 +146,33 @@ impl Evidence {
     }
 
     pub(super) fn add(&mut self, statements: &[Statement], returned: &ReturnedValues) {
+        self.has_rows |= !returned.0.is_empty();
         self.has_side_effects = self.has_side_effects || !statements.iter().all(is_plain_read);
         for evidence in &mut self.queues {
             evidence.add(statements, returned);
         }
+    }
+
+    /// Adds a reply's command tags, such as `UPDATE 0`.
+    pub(super) fn add_tags(&mut self, tags: &[String]) {
+        let is_empty = |tag: &String| {
+            matches!(
+                tag.as_str(),
+                "BEGIN" | "COMMIT" | "SELECT 0" | "UPDATE 0" | "DELETE 0"
+            )
+        };
+        // A statement that has failed or was suspended has no tag, so its rows are unknown.
+        self.has_rows |= tags.is_empty() || !tags.iter().all(is_empty);
+    }
+
+    /// Returns whether the transaction has looked for rows in a queue's table and found none.
+    ///
+    /// A `WITH` clause or a function can insert rows that no tag counts, so both rule this out.
+    pub(super) fn is_empty_poll(&self) -> bool {
+        let mut queues = self.queues.iter();
+        !self.has_rows
+            && queues.clone().any(|queue| queue.is_mentioned)
+            && queues.all(|queue| queue.insertion == Insertion::None)
     }
 
     fn for_queue(&self, queue: &TableQueue) -> Option<&QueueEvidence> {
@@ -236,10 +261,14 @@ fn is_plain_insert(sql: &str) -> bool {
 /// as a possible write.
 pub(super) fn may_write(statement: &Statement) -> bool {
     let sql = statement.sql.original();
+    // This check is far cheaper than the others, and decides for most polls.
+    if sql.contains('(') {
+        return true;
+    }
     let kind = StatementKind::parse(sql);
     // The end of a transaction publishes its writes and releases its locks.
     let ends_work = kind.is_control() && kind != StatementKind::Begin;
-    ends_work || Access::of(sql) != Access::Read || sql.contains('(')
+    ends_work || Access::of(sql) != Access::Read
 }
 
 #[cfg(test)]

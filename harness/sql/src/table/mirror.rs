@@ -50,6 +50,11 @@ impl Mirror {
         self.rows.get(id).map(|(_, row)| row)
     }
 
+    /// Returns whether the queue has no row, and the removal of the last one has been reported.
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.dirty.is_empty()
+    }
+
     /// Returns the IDs of the dirty rows, in sorted order.
     pub(super) fn dirty(&self) -> impl Iterator<Item = &String> {
         self.dirty.iter()

@@ -217,6 +217,37 @@ fn ignores_statements_on_other_tables() {
 }
 
 #[test]
+fn only_a_statement_on_the_queue_without_rows_is_an_empty_poll() {
+    let poll = "update jobs set state = 'taken' where state = 'new'";
+    for (sql, tags, expected) in [
+        (poll, &["UPDATE 0"][..], true),
+        (poll, &["BEGIN", "UPDATE 0", "COMMIT"], true),
+        (poll, &["UPDATE 1"], false),
+        (poll, &["UPDATE 10"], false),
+        (poll, &[], false),
+        ("select * from enqueue_reminders()", &["SELECT 0"], false),
+        ("select * from finish_job(17)", &["SELECT 0"], false),
+        (
+            "with new as (insert into jobs table outbox) delete from log",
+            &["DELETE 0"],
+            false,
+        ),
+    ] {
+        let mut evidence = evidence_from(sql, &[]);
+        evidence.add_tags(&tags.iter().map(ToString::to_string).collect::<Vec<_>>());
+        assert_eq!(evidence.is_empty_poll(), expected, "{sql}: {tags:?}");
+    }
+}
+
+#[test]
+fn a_commit_after_a_write_is_not_an_empty_poll() {
+    let mut evidence = evidence_from("update jobs set state = 'new'", &[]);
+    evidence.add_tags(&["UPDATE 1".to_owned()]);
+    evidence.add_tags(&["COMMIT".to_owned()]);
+    assert!(!evidence.is_empty_poll());
+}
+
+#[test]
 fn plain_select_cannot_write() {
     let statement = |sql: &str| Statement::new(sql, Vec::new());
     assert!(!may_write(&statement(

@@ -82,11 +82,21 @@ struct WatcherState {
     /// The changes that have not been attributed to a call yet, keyed by queue name and row ID.
     unattributed: BTreeMap<(String, String), UnattributedChange>,
     short_lived: ShortLivedRows,
+    /// Whether the latest scan has read every queue.
+    is_scanned: bool,
 }
 
 impl WatcherState {
     fn queue_mut(&mut self, queue: &str) -> &mut (TrackedRows, Mirror) {
         self.queues.entry(queue.to_owned()).or_default()
+    }
+
+    /// Returns whether the latest scan has found no row, and no change is waiting to be reported.
+    fn is_known_empty(&self) -> bool {
+        self.is_scanned
+            && self.unscanned.is_empty()
+            && self.unattributed.is_empty()
+            && self.queues.values().all(|(_, mirror)| mirror.is_empty())
     }
 }
 
@@ -124,6 +134,8 @@ pub struct ReplySummary {
     /// Whether a transaction is open after the call.
     pub open: bool,
     pub returned: ReturnedValues,
+    /// The command tag of each statement that succeeded, as PostgreSQL writes it.
+    pub tags: Vec<String>,
 }
 
 /// A call that may have changed rows, and the summary of its transaction.
@@ -275,6 +287,18 @@ impl TableWatcher {
         }
         let mut evidence = self.take_evidence(call.connection);
         evidence.add(&request.statements, &summary.returned);
+        evidence.add_tags(&summary.tags);
+        // An idle worker polls thousands of times in a skipped hour, and a scan costs more than a poll.
+        if evidence.is_empty_poll() {
+            let state = self.state.lock().await;
+            if state.is_known_empty() {
+                self.forget(call.id);
+                if summary.open {
+                    self.open().insert(call.connection, evidence);
+                }
+                return Vec::new();
+            }
+        }
         // No scan can succeed until the transaction ends. Delaying its replies would keep the table
         // locked for longer.
         if !summary.ended && self.blocks_scans(call.connection).await {
@@ -582,10 +606,12 @@ impl TableWatcher {
 
     /// Scans all queues and updates the local copies of their rows.
     async fn scan(&self, state: &mut WatcherState) -> Result<(), TableError> {
+        state.is_scanned = false;
         for (name, queue) in &self.queues {
             let (rows, mirror) = state.queue_mut(name);
             self.scan_queue((name, queue), rows, mirror).await?;
         }
+        state.is_scanned = true;
         Ok(())
     }
 
