@@ -232,6 +232,16 @@ impl<K: Eq + Hash> Pace<K> {
             .min()
             .unwrap_or(Duration::MAX)
     }
+
+    /// Returns the time until the first of those writes is half a period late.
+    fn slack(&self, now: Instant) -> Duration {
+        self.calls
+            .values()
+            .filter(|seen| seen.is_recurring_write(now))
+            .map(|seen| (seen.last + seen.period * 3 / 2).saturating_duration_since(now))
+            .min()
+            .unwrap_or(Duration::MAX)
+    }
 }
 
 /// The progress of one long wait.
@@ -351,7 +361,13 @@ impl Course {
         };
         let grown = (quiet / self.stride.growth()).clamp(floor, max_step);
         // A lease lasts for at least two heartbeats, so it survives one that is half a period late.
-        Some(Step::AtLeast(grown.min(heartbeat / 2)))
+        let mut tolerated = heartbeat / 2;
+        // Without work, no job's lease is at stake, so every heartbeat may be that late. This
+        // matters for Go, where the clock sees only the earliest of a program's timers.
+        if self.is_idle {
+            tolerated = tolerated.max(pace.slack(now));
+        }
+        Some(Step::AtLeast(grown.min(tolerated)))
     }
 
     /// Counts a step. Returns `None` if the wait must end.
@@ -472,6 +488,38 @@ mod tests {
             assert_eq!(
                 steps.last(),
                 Some(&Step::AtLeast(Duration::from_secs(seconds)))
+            );
+        }
+    }
+
+    #[test]
+    fn only_an_idle_system_steps_until_a_heartbeat_is_half_a_period_late() {
+        let start = Instant::now();
+        let after = |seconds| start + Duration::from_secs(seconds);
+        let mut pace = Pace::new(start);
+        for seconds in (4..=400).step_by(4) {
+            pace.record(
+                (),
+                Occurrence {
+                    at: after(seconds),
+                    is_write: true,
+                    moves_messages: false,
+                    is_housekeeping: false,
+                },
+            );
+        }
+        // The last heartbeat was at 400 s.
+        for (is_idle, now, seconds) in [
+            (false, 400, 2),
+            (true, 400, 6),
+            (true, 403, 3),
+            (true, 407, 2),
+        ] {
+            let mut course = Course::new(Stride::Careful, start, HORIZON, EXACT, is_idle);
+            assert_eq!(
+                course.next_step(&pace, after(now)),
+                Some(Step::AtLeast(Duration::from_secs(seconds))),
+                "idle: {is_idle}, at {now} s"
             );
         }
     }

@@ -172,13 +172,14 @@ async fn within(
             return Ok(());
         }
         let keeper = rehearsal.timekeeper();
-        let length = duration;
+        // A queue that cannot be counted, such as one on a stopped server, may hold work.
+        let pending = rehearsal.pending_work().await;
         let options = WaitOptions {
-            length,
+            length: duration,
             exact: limits.observe,
             pause: None,
             max_stall: limits.idle,
-            is_idle: false,
+            is_idle: pending.is_ok_and(|reasons| reasons.is_empty()),
             stride: Stride::Careful,
         };
         let passed = OptionFuture::from(
