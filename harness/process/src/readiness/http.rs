@@ -1,14 +1,14 @@
 //! Checks readiness with an HTTP request.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rehearsal_core::text::root_cause;
 use reqwest::redirect::Policy;
 
 use super::condition::Condition;
+use super::retry::pause_after;
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The word before the status code in the description of a failed check, as in `status 503`.
@@ -30,13 +30,14 @@ pub fn http(address: SocketAddr, path: &str) -> Condition {
                 return std::future::pending().await;
             }
         };
+        let started = Instant::now();
         loop {
             match client.get(&url).send().await {
                 Ok(response) if response.status().is_success() => return,
                 Ok(response) => observed.record(format!("{STATUS_PREFIX} {}", response.status())),
                 Err(error) => observed.record(root_cause(&error)),
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(pause_after(started.elapsed())).await;
         }
     })
 }

@@ -4,6 +4,7 @@ mod condition;
 mod http;
 mod listening;
 mod output;
+mod retry;
 mod timeout;
 
 use std::fmt::Write as _;
