@@ -154,11 +154,34 @@ pub(super) fn describe_unknown_keys(manifest: &Manifest, runs: &[ObservedRun]) -
             .map(|key| String::from_utf8_lossy(key).into_owned())
             .collect();
         let prefix = queues.values().find_map(|queue| library_prefix(queue.key(), &keys))?;
+        let entries: Vec<String> = library_keys(prefix, &keys)
+            .iter()
+            .map(|key| format!("\"{name}/{key}\""))
+            .collect();
         Some(format!(
             "the keys `{prefix}*` seem to belong to a library that has no preset, so `explore` would \
-             report its records of a retry; add `{name}/{prefix}*` to `explore.ignore`"
+             report its records of a retry; add `ignore: [{}]` under `explore`",
+            entries.join(", ")
         ))
     })
+}
+
+/// Returns patterns for those `keys` of a fault-free run that start with `prefix`.
+///
+/// The rest of the namespace must stay compared. It has the library's list of failed jobs, and a
+/// job that cannot succeed counts as lost without such a record.
+fn library_keys(prefix: &str, keys: &BTreeSet<String>) -> BTreeSet<String> {
+    let names = keys.iter().filter_map(|key| key.strip_prefix(prefix));
+    names
+        .map(|name| {
+            // A part with a digit is an ID, which differs in other runs.
+            let parts = name.split(':').map(|part| {
+                let is_id = part.contains(|character: char| character.is_ascii_digit());
+                if is_id { "*" } else { part }
+            });
+            format!("{prefix}{}", parts.collect::<Vec<_>>().join(":"))
+        })
+        .collect()
 }
 
 /// Returns the namespace of `queue`, such as `bq:orders:`, if it has as many `keys` as a library uses.
@@ -349,6 +372,15 @@ mod tests {
         );
         Manifest::parse("rehearsal.yaml".as_ref(), &text).unwrap();
         assert_eq!(value, "{ name: sms.queue }");
+    }
+
+    #[test]
+    fn only_the_keys_of_a_fault_free_run_are_ignored() {
+        let keys = ["q:a:jobs", "q:a:lock:17", "q:a:lock:9f3c", "stock"].map(str::to_owned);
+        assert_eq!(
+            Vec::from_iter(library_keys("q:a:", &keys.into())),
+            ["q:a:jobs", "q:a:lock:*"]
+        );
     }
 
     #[test]
