@@ -589,11 +589,11 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
         Owner::TradeOff { service } => facts.extend([
             Fact::new(
                 "owner",
-                format!("an at-least-once trade-off: the request has no idempotency key, so `{service}` cannot recognize a repeat"),
+                format!("an at-least-once trade-off: the manifest declares no idempotency key for this request, so `{service}` cannot recognize a repeat"),
             ),
             Fact::new(
                 "fix",
-                format!("send an idempotency key if the service supports one; otherwise set `delivery: at-least-once` on `{service}` to accept this repeat"),
+                format!("if the service supports an idempotency key, send one and add `idempotency: {{ header: NAME }}` to the route; otherwise set `delivery: at-least-once` on `{service}` to accept this repeat"),
             ),
         ]),
     }

@@ -327,8 +327,9 @@ pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
             "read and write in one command or script, or `WATCH` the key and start again if it changes"
         }
         Shape::NotIdempotent if store == Some(StoreKind::Requests) => {
-            "send the same idempotency key on every attempt; if the service has none, record each \
-             request at once and let only one attempt run at a time, which makes a repeat rare"
+            "send the same idempotency key on every attempt, and name its header under the route's \
+             `idempotency`; if the service has none, record each request at once and let only one \
+             attempt run at a time, which makes a repeat rare"
         }
         Shape::AcknowledgedTooEarly => "acknowledge the message only after the work is committed",
         Shape::MarkedTooEarly => "do the work first, and mark it as done afterwards",
