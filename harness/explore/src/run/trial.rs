@@ -240,7 +240,9 @@ impl<'a> Trial<'a> {
                 );
                 self.assess(&observed, &mut result);
                 result.notes.extend(self.late_kill(&observed, calls));
-                note_incidents(&ended, self.workload.load.is_race, &mut result);
+                // A race at startup holds its call before the first message is submitted.
+                let began = fault_time.map_or(observed.submitted, |at| at.min(observed.submitted));
+                note_incidents(&ended, began, self.workload.load.is_race, &mut result);
                 let work =
                     &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
                 let system = (&**self.context.manifest(), &**routine);
@@ -1108,14 +1110,20 @@ fn describe_obstacle(deployment: &Deployment, waits: &[Wait]) -> Option<String> 
     })
 }
 
+/// Returns whether the server has rejected a call for `conflict` since the test `began`.
+///
+/// An earlier conflict cannot explain a failure. Two pg-boss workers, for example, can deadlock
+/// while they create their queues, and then carry on.
+fn has_conflict(calls: &[AnsweredCall], began: Instant, conflict: Conflict) -> bool {
+    calls
+        .iter()
+        .any(|call| call.answered >= began && call.conflict == Some(conflict))
+}
+
 /// Reports conflicts, and the exits that the harness did not cause. A system may recover from both.
-fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
-    let has = |conflict| {
-        ended
-            .calls
-            .iter()
-            .any(|call| call.conflict == Some(conflict))
-    };
+/// The test `began` with its first message or its fault.
+fn note_incidents(ended: &Ended, began: Instant, is_race: bool, result: &mut TrialResult) {
+    let has = |conflict| has_conflict(&ended.calls, began, conflict);
     let deadlock = (
         ReasonId::Deadlock,
         "the database aborted a statement to end a deadlock",
@@ -1211,4 +1219,22 @@ async fn skip_visibility_timeouts(deployment: &Deployment, failing: &[FaultId]) 
         }
     }
     has_expired
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::call;
+
+    #[test]
+    fn a_deadlock_before_the_test_is_not_its_conflict() {
+        let mut deadlocked = call("select create_queue()", 10);
+        deadlocked.conflict = Some(Conflict::Deadlock);
+        let before = deadlocked.call.began;
+        let after = call("insert orders", 20).call.began;
+        let calls = [deadlocked];
+        assert!(has_conflict(&calls, before, Conflict::Deadlock));
+        assert!(!has_conflict(&calls, before, Conflict::UniqueViolation));
+        assert!(!has_conflict(&calls, after, Conflict::Deadlock));
+    }
 }
