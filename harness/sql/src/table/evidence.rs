@@ -167,7 +167,8 @@ impl Evidence {
 
     /// Returns whether the transaction has looked for rows in a queue's table and found none.
     ///
-    /// A `WITH` clause or a function can insert rows that no tag counts, so both rule this out.
+    /// No tag counts the rows that a `WITH` clause or one of the queue's `calls` inserts, so both
+    /// rule this out. Any other hidden write is found only by the next scan.
     pub(super) fn is_empty_poll(&self) -> bool {
         let mut queues = self.queues.iter();
         !self.has_rows
