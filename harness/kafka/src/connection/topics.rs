@@ -1,5 +1,7 @@
 //! The requests about topics and brokers. Every address in a reply becomes that of the proxy.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DescribeClusterRequest, FindCoordinatorRequest,
     MetadataRequest,
@@ -19,17 +21,20 @@ fn redirect(link: &Link, host: &mut StrBytes, port: &mut i32) {
     }
 }
 
+/// Returns the valid topics that `request` asks for by name.
+fn named_topics(request: &MetadataRequest) -> BTreeSet<String> {
+    let topics = request.topics.iter().flatten();
+    topics
+        .filter_map(|topic| Some(topic.name.as_ref()?.to_string()))
+        .filter(|name| is_topic_name(name))
+        .collect()
+}
+
 pub(super) async fn metadata(link: &mut Link, request: &MetadataRequest) -> Result<(), WireError> {
-    // The broker would create a topic in the background, while the client retries in skipped time.
-    if request.allow_auto_topic_creation {
-        let names = request
-            .topics
-            .iter()
-            .flatten()
-            .filter_map(|topic| Some(topic.name.as_ref()?.to_string()));
-        let names = names.filter(|name| is_topic_name(name)).collect();
-        link.cluster().create_topics(names).await?;
-    }
+    // These topics exist in production, so create them even for a client that does not allow that,
+    // such as franz-go. The broker would do it in the background, while the client retries in
+    // skipped time.
+    link.cluster().create_topics(named_topics(request)).await?;
     let mut response = link.exchange(request).await?;
     for broker in &mut response.brokers {
         redirect(link, &mut broker.host, &mut broker.port);
@@ -101,4 +106,23 @@ pub(super) async fn grow(
         }
     }
     link.respond(&response).await
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::TopicName;
+    use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+
+    use super::*;
+
+    #[test]
+    fn a_valid_topic_is_needed_even_if_the_client_would_not_create_it() {
+        let topics = [Some("receipts"), Some("no spaces"), None].map(|name| {
+            MetadataRequestTopic::default().with_name(name.map(|name| TopicName(name.into())))
+        });
+        let request = MetadataRequest::default()
+            .with_topics(Some(topics.into()))
+            .with_allow_auto_topic_creation(false);
+        assert_eq!(Vec::from_iter(named_topics(&request)), ["receipts"]);
+    }
 }
