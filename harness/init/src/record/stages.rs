@@ -201,7 +201,9 @@ fn candidate_for_call(
     }
     match &signature {
         Signature::Action { action, queue } => {
-            let queue = queue.as_ref()?;
+            // A stage can name only a declared queue. A Kafka topic that nobody reads need not be one.
+            let declared = manifest.dependencies[dependency].config.queues();
+            let queue = queue.as_ref().filter(|queue| declared.contains(queue))?;
             let action = action.strip_suffix("Batch").unwrap_or(action);
             let operation = manifest.protocol_of(dependency).queue_operation(action)?;
             let (name, preposition) = match operation {
