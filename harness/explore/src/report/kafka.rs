@@ -33,15 +33,18 @@ pub(crate) struct Suspects<'a> {
     fetch: Option<&'a FlowCall>,
     /// The first write that the fault may have prevented.
     next_write: Option<&'a FlowCall>,
+    /// Whether the job has written anything before the fault.
+    has_written: bool,
+}
+
+fn has_group(call: &FlowCall) -> bool {
+    let used = call.partition.as_ref();
+    used.is_some_and(|used| used.group.is_some())
 }
 
 /// Returns whether `call` writes a record. Such a call has a partition but no consumer group.
 fn is_produce(call: &FlowCall) -> bool {
-    !call.kind.is_delivery()
-        && call
-            .partition
-            .as_ref()
-            .is_some_and(|used| used.group.is_none())
+    !call.kind.is_delivery() && call.partition.is_some() && !has_group(call)
 }
 
 impl<'a> Suspects<'a> {
@@ -64,6 +67,7 @@ impl<'a> Suspects<'a> {
                 .iter()
                 .copied()
                 .find(|call| call.kind != CallKind::Acknowledge && !call.kind.is_delivery()),
+            has_written: done.last().is_some_and(|call| !call.kind.is_delivery()),
         }
     }
 
@@ -128,6 +132,12 @@ impl<'a> Suspects<'a> {
             None if is_lost && test.fault.hits_retries() && self.has_commit() => {
                 Mistake::CommittedAfterError
             }
+            // A consumer without a group may have stored its offset with that write.
+            None | Some(Shape::AcknowledgedTooEarly)
+                if self.has_written && !self.fetch.is_some_and(has_group) =>
+            {
+                return None;
+            }
             // Without any commit, the successor starts at the end of the partition.
             None | Some(Shape::AcknowledgedTooEarly)
                 if test.fault == FaultKind::Kill && is_lost && !self.has_commit() =>
@@ -190,7 +200,7 @@ impl<'a> Suspects<'a> {
             ),
             Mistake::NoOffset => (
                 "no committed offset: the next consumer starts at the end of the partition".into(),
-                "let a consumer without an offset start at the beginning (`auto.offset.reset=earliest`)".into(),
+                format!("let a consumer without an offset start at the beginning: {}", client.start_earliest),
             ),
             Mistake::NoFlush => (
                 format!("produced without a flush: the work counts as done before the broker has confirmed {work}"),
@@ -203,7 +213,8 @@ impl<'a> Suspects<'a> {
             Mistake::ProducerRetry => ("produced twice: the broker cannot recognize the producer's retry".into(), client.produce_once.into()),
             Mistake::ProducedAgain => (
                 "produced twice: the record is written again if the work is repeated".into(),
-                match self.fetch {
+                // Only the offset of a group can be a part of a transaction.
+                match self.fetch.filter(|fetch| has_group(fetch)) {
                     Some(_) => "write the record and the offset in one transaction, and read with `read_committed`; \
                         or let the topic's consumers drop duplicates".into(),
                     None => "let the topic's consumers drop duplicates".into(),
@@ -252,6 +263,22 @@ mod tests {
                 Suspects::new(&flow, &example, None).mistake().unwrap().0,
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn a_consumer_without_a_group_may_keep_its_offset_in_a_write() {
+        for (group, killed_at, expected) in [
+            (Some("billing"), "Produce", Some(Mistake::NoOffset)),
+            (None, "update offsets", Some(Mistake::NoOffset)),
+            (None, "Produce", None),
+        ] {
+            let mut flow = kafka_flow("Fetch, update offsets, Produce");
+            flow.calls[0].partition.as_mut().unwrap().group = group.map(str::to_owned);
+            let mut example = outcome(FaultKind::Kill, killed_at, &[]);
+            example.mark = Mark::Lost;
+            let mistake = Suspects::new(&flow, &example, None).mistake();
+            assert_eq!(mistake.map(|(mistake, _)| mistake), expected, "{group:?}");
         }
     }
 

@@ -7,6 +7,8 @@ pub struct ClientLibrary {
     marks: &'static [&'static str],
     /// How to commit a record only after its work.
     pub commit_later: &'static str,
+    /// How to start at the beginning of a partition that has no committed offset.
+    pub start_earliest: &'static str,
     /// How to wait until the broker has stored a record.
     pub await_produce: &'static str,
     /// How to keep a producer's retry from storing a record twice.
@@ -19,6 +21,7 @@ const KNOWN: [ClientLibrary; 8] = [
         marks: &["rdkafka", "confluent-kafka"],
         commit_later: "set `enable.auto.offset.store=false` and store each offset after its \
             work, or set `enable.auto.commit=false` and commit then",
+        start_earliest: "set `auto.offset.reset=earliest`",
         await_produce: "call `flush` and check the delivery report",
         produce_once: "set `enable.idempotence=true`",
     },
@@ -26,6 +29,7 @@ const KNOWN: [ClientLibrary; 8] = [
         name: "aiokafka",
         marks: &["aiokafka"],
         commit_later: "set `enable_auto_commit=False`, and call `commit` once the work has ended",
+        start_earliest: "set `auto_offset_reset=\"earliest\"`",
         await_produce: "use `send_and_wait` instead of `send`",
         produce_once: "set `enable_idempotence=True`",
     },
@@ -33,6 +37,7 @@ const KNOWN: [ClientLibrary; 8] = [
         name: "kafka-python",
         marks: &["kafka-python"],
         commit_later: "set `enable_auto_commit=False`, and call `commit` once the work has ended",
+        start_earliest: "set `auto_offset_reset=\"earliest\"`",
         await_produce: "call `get` on the result of `send`",
         produce_once: "set `enable_idempotence=True`",
     },
@@ -40,6 +45,7 @@ const KNOWN: [ClientLibrary; 8] = [
         name: "kafkajs",
         marks: &["kafkajs"],
         commit_later: "await all work inside `eachMessage` or `eachBatch`",
+        start_earliest: "subscribe with `fromBeginning: true`",
         await_produce: "await `producer.send`",
         produce_once: "create the producer with `idempotent: true`",
     },
@@ -49,6 +55,7 @@ const KNOWN: [ClientLibrary; 8] = [
         commit_later: "finish the work before the listener returns or polls again, or set \
             `enable.auto.commit=false` and commit after it (Spring: \
             `AckMode.MANUAL`)",
+        start_earliest: "set `auto.offset.reset=earliest`",
         await_produce: "call `get` on the result of `send`",
         produce_once: "set `enable.idempotence=true` and `acks=all`",
     },
@@ -57,6 +64,7 @@ const KNOWN: [ClientLibrary; 8] = [
         marks: &["kafka-go"],
         commit_later: "replace `ReadMessage` with `FetchMessage`, and call `CommitMessages` \
             after the work",
+        start_earliest: "set `StartOffset: kafka.FirstOffset`",
         await_produce: "leave `Async` off, and set `RequiredAcks: kafka.RequireAll`",
         produce_once: "let the topic's consumers drop duplicates, because kafka-go has no \
             idempotent producer",
@@ -64,7 +72,9 @@ const KNOWN: [ClientLibrary; 8] = [
     ClientLibrary {
         name: "franz-go",
         marks: &["kgo"],
-        commit_later: "use `AutoCommitMarks`, and call `MarkCommitRecords` after the work",
+        commit_later: "use `AutoCommitMarks` without `GreedyAutoCommit`, and call \
+            `MarkCommitRecords` after the work",
+        start_earliest: "use `ConsumeResetOffset(NewOffset().AtStart())`",
         await_produce: "use `ProduceSync`",
         produce_once: "remove `DisableIdempotentWrite`",
     },
@@ -72,6 +82,7 @@ const KNOWN: [ClientLibrary; 8] = [
         name: "sarama",
         marks: &["sarama"],
         commit_later: "call `MarkMessage` after the work",
+        start_earliest: "set `Consumer.Offsets.Initial = OffsetOldest`",
         await_produce: "use a `SyncProducer`",
         produce_once: "set `Producer.Idempotent`",
     },
@@ -83,6 +94,7 @@ impl ClientLibrary {
         name: "another client",
         marks: &[],
         commit_later: "turn automatic commits off, and commit after the work",
+        start_earliest: "set `auto.offset.reset=earliest`",
         await_produce: "wait for the broker's acknowledgment",
         produce_once: "turn the producer's idempotence on",
     };
