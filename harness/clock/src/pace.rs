@@ -471,6 +471,15 @@ mod tests {
         (steps, now >= start + HORIZON)
     }
 
+    fn heartbeat(at: Instant) -> Occurrence {
+        Occurrence {
+            at,
+            is_write: true,
+            moves_messages: false,
+            is_housekeeping: false,
+        }
+    }
+
     fn leaps(steps: &[Step]) -> usize {
         steps
             .iter()
@@ -498,15 +507,7 @@ mod tests {
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut pace = Pace::new(start);
         for seconds in (4..=400).step_by(4) {
-            pace.record(
-                (),
-                Occurrence {
-                    at: after(seconds),
-                    is_write: true,
-                    moves_messages: false,
-                    is_housekeeping: false,
-                },
-            );
+            pace.record((), heartbeat(after(seconds)));
         }
         // The last heartbeat was at 400 s.
         for (is_idle, now, seconds) in [
@@ -530,15 +531,7 @@ mod tests {
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut pace = Pace::new(start);
         for seconds in [2, 4, 6, 8] {
-            pace.record(
-                (),
-                Occurrence {
-                    at: after(seconds),
-                    is_write: true,
-                    moves_messages: false,
-                    is_housekeeping: false,
-                },
-            );
+            pace.record((), heartbeat(after(seconds)));
         }
         assert_eq!(pace.heartbeat(after(9)), Duration::from_secs(2));
         assert_eq!(pace.heartbeat(after(15)), Duration::MAX);
