@@ -3,6 +3,7 @@
 //!
 //! A process is *busy* if it is running, waiting for a CPU or writing output.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -55,93 +56,109 @@ pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Durat
 }
 
 /// Waits until `processes` and their descendants have not been busy for a second.
-pub async fn wait_until_quiet(processes: impl Fn() -> Vec<nix::unistd::Pid>) {
+pub async fn wait_until_quiet(processes: impl Fn() -> Vec<Pid>) {
     const INTERVAL: Duration = Duration::from_secs(1);
-    let total = || -> Duration {
-        processes()
-            .into_iter()
-            .flat_map(procfs::tree)
-            .map(cpu_time)
-            .sum()
+    let sample = || Activity {
+        cpu_times: cpu_times(processes().into_iter().flat_map(procfs::tree)),
+        // An idle worker may log each poll.
+        bytes_written: 0,
     };
-    let mut previous = total();
+    let mut previous = sample();
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let now = total();
-        if now.abs_diff(std::mem::replace(&mut previous, now)) < INTERVAL.mul_f64(MIN_BUSY_FRACTION)
-        {
+        let now = sample();
+        if !now.is_busier_than(&previous, INTERVAL) {
             return;
         }
+        previous = now;
     }
 }
 
 /// The cumulative activity of a process and its descendants.
-#[derive(Clone, Copy, Debug, Default)]
 struct Activity {
-    /// The time spent running or waiting for a CPU.
-    cpu_time: Duration,
+    /// The time that each thread has spent running or waiting for a CPU, by its ID. A sum would
+    /// drop by seconds when a JVM ends one of its compiler threads, and so hide the others' work.
+    cpu_times: BTreeMap<u32, Duration>,
     bytes_written: u64,
 }
 
 impl Activity {
     fn sample(child: &Child) -> Self {
-        let tree = procfs::tree(child.pid());
         let size = |path: &Path| fs::metadata(path).map_or(0, |file| file.len());
         Self {
-            cpu_time: tree.into_iter().map(cpu_time).sum(),
+            cpu_times: cpu_times(procfs::tree(child.pid())),
             bytes_written: child.logs().paths().map(size).sum(),
         }
     }
 
     fn is_busier_than(&self, previous: &Self, interval: Duration) -> bool {
-        let cpu_used = self.cpu_time.saturating_sub(previous.cpu_time);
+        let used_by_threads = self.cpu_times.iter().map(|(thread, time)| {
+            time.saturating_sub(previous.cpu_times.get(thread).copied().unwrap_or_default())
+        });
         self.bytes_written != previous.bytes_written
-            || cpu_used.as_secs_f64() > interval.as_secs_f64() * MIN_BUSY_FRACTION
+            || used_by_threads.sum::<Duration>() > interval.mul_f64(MIN_BUSY_FRACTION)
     }
 }
 
-/// Returns the total time that the process's threads have spent running or waiting for a CPU.
-/// Returns zero if the kernel does not report these times.
-fn cpu_time(pid: Pid) -> Duration {
-    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
-        return Duration::ZERO;
-    };
+/// Returns [`Activity::cpu_times`] for `processes`. It is empty if the kernel does not report them.
+fn cpu_times(processes: impl IntoIterator<Item = Pid>) -> BTreeMap<u32, Duration> {
     let thread_time = |thread: fs::DirEntry| {
+        let id = thread.file_name().to_str()?.parse().ok()?;
         let schedstat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
         let mut fields = schedstat.split_ascii_whitespace();
         let mut next = || fields.next()?.parse::<u64>().ok();
-        Some(Duration::from_nanos(next()? + next()?))
+        Some((id, Duration::from_nanos(next()? + next()?)))
     };
-    threads.flatten().filter_map(thread_time).sum()
+    processes
+        .into_iter()
+        .filter_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok())
+        .flatten()
+        .filter_map(|thread| thread_time(thread.ok()?))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn activity(milliseconds: u64, bytes_written: u64) -> Activity {
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// `threads` has the ID and the milliseconds of each thread.
+    fn activity(threads: &[(u32, u64)], bytes_written: u64) -> Activity {
+        let times = threads
+            .iter()
+            .map(|(id, milliseconds)| (*id, Duration::from_millis(*milliseconds)));
         Activity {
-            cpu_time: Duration::from_millis(milliseconds),
+            cpu_times: times.collect(),
             bytes_written,
         }
     }
 
     #[test]
     fn cpu_or_output_counts_as_busy() {
-        let second = Duration::from_secs(1);
-        assert!(activity(300, 0).is_busier_than(&activity(100, 0), second));
-        assert!(activity(0, 10).is_busier_than(&activity(0, 9), second));
-        assert!(!activity(150, 9).is_busier_than(&activity(100, 9), second));
-        // The total CPU time decreases when a thread exits.
-        assert!(!activity(50, 9).is_busier_than(&activity(100, 9), second));
+        let previous = activity(&[(1, 100)], 9);
+        assert!(activity(&[(1, 300)], 9).is_busier_than(&previous, SECOND));
+        assert!(activity(&[(1, 100), (2, 200)], 9).is_busier_than(&previous, SECOND));
+        assert!(activity(&[(1, 100)], 10).is_busier_than(&previous, SECOND));
+        assert!(!activity(&[(1, 150)], 9).is_busier_than(&previous, SECOND));
+    }
+
+    #[test]
+    fn a_thread_that_exits_does_not_hide_the_work_of_others() {
+        let previous = activity(&[(1, 100), (2, 3000)], 0);
+        assert!(activity(&[(1, 900)], 0).is_busier_than(&previous, SECOND));
+        assert!(!activity(&[(1, 100)], 0).is_busier_than(&previous, SECOND));
     }
 
     #[test]
     fn measures_own_cpu_time() {
-        let own = Pid::this();
-        let previous = cpu_time(own);
+        let sample = || Activity {
+            cpu_times: cpu_times([Pid::this()]),
+            bytes_written: 0,
+        };
+        let previous = sample();
         let start = Instant::now();
-        while cpu_time(own) < previous + Duration::from_millis(20) {
+        while !sample().is_busier_than(&previous, SECOND) {
             assert!(
                 start.elapsed() < Duration::from_mins(1),
                 "the CPU time did not increase"
