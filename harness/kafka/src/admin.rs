@@ -369,3 +369,19 @@ impl Admin {
         sent.await.map(drop)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::Recorder;
+
+    #[tokio::test]
+    async fn external_cluster_must_have_one_broker() {
+        let (_recorder, admin) = Recorder::start(1).await;
+        admin.check_external().await.unwrap();
+
+        let (_recorder, admin) = Recorder::start(3).await;
+        let error = admin.check_external().await.unwrap_err();
+        assert!(matches!(error, AdminError::SeveralBrokers(3)), "{error}");
+    }
+}

@@ -346,3 +346,171 @@ impl Cluster {
         self.admin.evict(&member).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use rehearsal_manifest::protocol::kafka::KafkaQueue;
+
+    use super::*;
+    use crate::for_tests::Recorder;
+    use crate::groups::GroupProtocol;
+
+    const TIMEOUT: Duration = Duration::from_secs(45);
+
+    fn billing() -> KafkaQueue {
+        KafkaQueue {
+            topic: "payments".into(),
+            group: Some("billing".into()),
+            ..KafkaQueue::default()
+        }
+    }
+
+    async fn cluster(queue: KafkaQueue, partitioning: Partitioning) -> (Cluster, Recorder) {
+        let (recorder, admin) = Recorder::start(1).await;
+        let config = KafkaConfig {
+            queues: [("payments".to_owned(), queue)].into(),
+        };
+        (
+            Cluster::new(config, partitioning, admin, Time::Real),
+            recorder,
+        )
+    }
+
+    async fn changes_at_creation(queue: KafkaQueue, partitioning: Partitioning) -> Vec<String> {
+        let (cluster, recorder) = cluster(queue, partitioning).await;
+        cluster
+            .create_topics(["payments".into()].into())
+            .await
+            .unwrap();
+        recorder.take_changes()
+    }
+
+    /// Adds a process that is in the group `billing` and has an open transaction. Its member and
+    /// its transaction are both called `name`.
+    fn add_worker(cluster: &Cluster, name: &str, since: Instant) -> Caller {
+        let caller = Caller::Process(format!("{name}-1#1").try_into().unwrap());
+        let mut state = cluster.state();
+        state.groups.join(Member {
+            group: "billing".into(),
+            id: name.into(),
+            instance: None,
+            caller: caller.clone(),
+            protocol: GroupProtocol::Classic,
+            session_timeout: TIMEOUT,
+            rebalance_timeout: TIMEOUT,
+            last_seen: since,
+            must_revoke: false,
+        });
+        let producer = Producer {
+            caller: caller.clone(),
+            timeout: TIMEOUT,
+            began: Some(since),
+        };
+        state.producers.insert(name.into(), producer);
+        caller
+    }
+
+    #[tokio::test]
+    async fn race_gets_two_partitions_with_a_commit_each() {
+        assert_eq!(
+            changes_at_creation(billing(), Partitioning::Apart).await,
+            [
+                "create t.payments with 2",
+                "commit t.payments/0 for t.billing",
+                "commit t.payments/1 for t.billing",
+            ]
+        );
+    }
+
+    #[tokio::test]
+    async fn race_keeps_one_partition_if_it_is_declared_or_there_is_no_group() {
+        let declared = KafkaQueue {
+            partitions: Some(1),
+            ..billing()
+        };
+        let without_group = KafkaQueue {
+            group: None,
+            ..billing()
+        };
+        for queue in [declared, without_group] {
+            let changes = changes_at_creation(queue, Partitioning::Apart).await;
+            assert_eq!(changes[0], "create t.payments with 1");
+        }
+    }
+
+    #[tokio::test]
+    async fn new_group_gets_no_commit() {
+        let queue = KafkaQueue {
+            is_new_group: true,
+            ..billing()
+        };
+        assert_eq!(
+            changes_at_creation(queue, Partitioning::Natural).await,
+            ["create t.payments with 1"]
+        );
+    }
+
+    #[tokio::test]
+    async fn existing_partition_is_not_set_back_to_its_start() {
+        let (cluster, recorder) = cluster(billing(), Partitioning::Natural).await;
+        cluster.adopt_topic("payments", 1).await.unwrap();
+        recorder.take_changes();
+
+        cluster
+            .create_topics(["payments".into()].into())
+            .await
+            .unwrap();
+        cluster.adopt_topic("payments", 2).await.unwrap();
+        assert_eq!(
+            recorder.take_changes(),
+            ["commit t.payments/1 for t.billing"]
+        );
+    }
+
+    #[tokio::test]
+    async fn exit_ends_only_the_transaction_and_membership_of_that_process() {
+        let (cluster, recorder) = cluster(billing(), Partitioning::Natural).await;
+        let dead = add_worker(&cluster, "dead", Instant::now());
+        add_worker(&cluster, "alive", Instant::now());
+        cluster.forget(&dead).await.unwrap();
+        assert_eq!(recorder.take_changes(), ["fence t.dead", "evict dead"]);
+    }
+
+    #[tokio::test]
+    async fn transaction_and_session_end_at_their_timeouts() {
+        let (cluster, recorder) = cluster(billing(), Partitioning::Natural).await;
+        let start = Instant::now();
+        add_worker(&cluster, "silent", start);
+        cluster.expire(start + TIMEOUT / 2).await.unwrap();
+        assert!(recorder.take_changes().is_empty());
+
+        cluster.expire(start + TIMEOUT).await.unwrap();
+        assert_eq!(recorder.take_changes(), ["fence t.silent", "evict silent"]);
+        assert_eq!(cluster.next_check(), None);
+    }
+
+    #[tokio::test]
+    async fn handover_lasts_until_the_peer_has_committed() {
+        let (cluster, recorder) = cluster(billing(), Partitioning::Natural).await;
+        let loser = add_worker(&cluster, "loser", Instant::now());
+        add_worker(&cluster, "peer", Instant::now());
+        let partition = Partition::new("payments", 0);
+        cluster
+            .state()
+            .ledger
+            .append(&partition, 0, Record::default(), None);
+        cluster.hand_over(&loser, "billing").await.unwrap();
+        assert_eq!(recorder.take_changes(), ["evict loser"]);
+
+        let mut handover = Box::pin(cluster.wait_for_handover(&loser, "billing"));
+        assert!(handover.as_mut().now_or_never().is_none());
+        let commit = Commit {
+            group: "billing".into(),
+            partition,
+            offset: 1,
+        };
+        cluster.update(|state| state.ledger.commit(&commit));
+        assert!(handover.now_or_never().is_some());
+    }
+}

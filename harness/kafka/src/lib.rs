@@ -20,6 +20,8 @@ mod api;
 mod call;
 mod cluster;
 mod connection;
+#[cfg(test)]
+mod for_tests;
 mod groups;
 mod install;
 mod lease;
