@@ -343,6 +343,7 @@ cases! {
     secrets_in_reports,
     kafka_concurrent_commits,
     kafka_external,
+    kafka_in_containers,
     kafka_output_topic,
     kafka_rust_rdkafka,
     kafka_aiokafka_defaults,
