@@ -39,7 +39,7 @@ impl Statement {
     }
 
     pub fn is_insert(&self) -> bool {
-        let verb = self.sql.original().trim_start().get(..6);
+        let verb = self.sql.get(..6);
         verb.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"))
     }
 

@@ -12,6 +12,7 @@ mod rows;
 mod split;
 mod updated_columns;
 
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
@@ -40,10 +41,10 @@ pub struct Sql(Arc<Texts>);
 
 #[derive(Debug)]
 struct Texts {
-    /// The text with each run of whitespace collapsed to one space.
+    /// The text on one line and without comments. Tools such as sqlc and sqlcommenter add comments
+    /// to every statement, and their words must not be taken for keywords or tables.
     text: String,
-    /// The original text, if it differs from `text`. The parser needs the newlines, because a
-    /// newline ends a `--` comment.
+    /// The original text, if it differs from `text`. The parser needs the whitespace in literals.
     original: Option<String>,
     canonical: Canonical,
     /// The canonical form with the session's schema added, as in `shop.jobs` for `jobs`. `None`
@@ -62,7 +63,7 @@ impl Sql {
         };
         let canonical = Canonical::new(&text, unqualified);
         let qualified = scope.schema.map(|_| Canonical::new(&text, scope));
-        let collapsed = collapse_whitespace(&text);
+        let collapsed = collapse_whitespace(&without_comments(&text));
         Self(Arc::new(Texts {
             original: (collapsed != text).then_some(text),
             text: collapsed,
@@ -180,6 +181,28 @@ impl From<&str> for Sql {
     }
 }
 
+/// Replaces each comment with a space. A text without a statement, such as pgx's `-- ping`, is
+/// unchanged, so that a report can show it.
+fn without_comments(sql: &str) -> Cow<'_, str> {
+    if !sql.contains("--") && !sql.contains("/*") {
+        return sql.into();
+    }
+    let mut code = String::with_capacity(sql.len());
+    let mut end = 0;
+    for (_, span) in Lexer::new(sql) {
+        if span.start > end {
+            code.push(' ');
+        }
+        end = span.end;
+        code.push_str(&sql[span]);
+    }
+    if code.is_empty() {
+        sql.into()
+    } else {
+        code.into()
+    }
+}
+
 /// Collapses each run of whitespace to one space.
 fn collapse_whitespace(sql: &str) -> String {
     let mut collapsed = String::with_capacity(sql.len());
@@ -190,4 +213,30 @@ fn collapse_whitespace(sql: &str) -> String {
         collapsed.push_str(word);
     }
     collapsed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_has_no_comments() {
+        for (sql, expected) in [
+            (
+                "-- name: Add :one\nINSERT INTO a\n  TABLE b",
+                "INSERT INTO a TABLE b",
+            ),
+            ("select f(1)/*controller='jobs'*/", "select f(1)"),
+            ("select/* a /* nested */ one */1", "select 1"),
+            (
+                "select '--a', \"/*b*/\", $$--c$$",
+                "select '--a', \"/*b*/\", $$--c$$",
+            ),
+            ("-- ping", "-- ping"),
+        ] {
+            let parsed = Sql::from(sql);
+            assert_eq!(&*parsed, expected);
+            assert_eq!(parsed.original(), sql);
+        }
+    }
 }

@@ -289,10 +289,7 @@ fn with_values(statement: &Statement) -> String {
             _ => found[0].to_owned(),
         }
     };
-    let words: Vec<&str> = statement.sql.original().split_whitespace().collect();
-    PARAMETER
-        .replace_all(&words.join(" "), replace)
-        .into_owned()
+    PARAMETER.replace_all(&statement.sql, replace).into_owned()
 }
 
 /// Returns the offsets of the words that are outside all parentheses and quotes, and the offset at

@@ -219,8 +219,8 @@ fn polling_query<'s>(
             };
             let anonymous = recorded.messages.is_empty() && !recorded.durable;
             for statement in request.statements.iter().filter(|_| anonymous) {
-                let text = statement.sql.original();
-                let first_word = text.trim_start().get(..6);
+                let text = &*statement.sql;
+                let first_word = text.get(..6);
                 if first_word.is_some_and(|verb| verb.eq_ignore_ascii_case("select")) {
                     let key = (&recorded.call.dependency, text);
                     counts.entry(key).or_insert((0, statement)).0 += 1;
@@ -241,7 +241,7 @@ fn polling_query<'s>(
         let idle = idle.filter_map(|one| one.call.request.get::<SqlRequest>());
         let idle: BTreeSet<&str> = idle
             .flat_map(|request| &request.statements)
-            .map(|statement| statement.sql.original())
+            .map(|statement| &*statement.sql)
             .collect();
         counts.retain(|(_, text), _| idle.contains(text));
         min_count = min_count.min(counts.values().map(|(count, _)| *count).max().unwrap_or(0));

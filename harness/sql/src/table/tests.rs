@@ -320,6 +320,16 @@ fn attributes_early_claim_to_consumer() {
 }
 
 #[test]
+fn comments_do_not_change_the_evidence() {
+    let queue = queue();
+    let insert = "-- name: AddJob :one\ninsert into jobs values (1) -- not for update";
+    assert!(evidence_from(insert, &[]).only_inserts(&queue));
+    assert!(evidence_from("/* api */ select id from jobs", &[]).only_reads());
+    let other = "update parcels set weight = 17 /*controller='jobs'*/";
+    assert!(!evidence_from(other, &[]).mentions_row(&queue, "17"));
+}
+
+#[test]
 fn a_concurrent_poll_is_not_the_sender_of_a_new_row() {
     let insertion = |sql: &&str| evidence_from(sql, &[]).insertion(&queue());
     let sender = |ended: &[&str], running: &[&str]| {
