@@ -86,11 +86,18 @@ impl ObservedRun {
     }
 }
 
+pub(super) fn effects(manifest: &Manifest, recorded: &RecordedCall) -> Vec<ConfirmedEffect> {
+    let replies = recorded.reply.iter();
+    replies
+        .flat_map(|reply| recorded.call.confirmed_effects(manifest, reply))
+        .collect()
+}
+
 /// Returns whether a call received a queue message.
 pub(super) fn is_delivery(manifest: &Manifest, recorded: &RecordedCall) -> bool {
-    let replies = recorded.reply.iter();
-    let mut effects = replies.flat_map(|reply| recorded.call.confirmed_effects(manifest, reply));
-    effects.any(|effect| matches!(effect, ConfirmedEffect::Delivered(..)))
+    effects(manifest, recorded)
+        .iter()
+        .any(|effect| matches!(effect, ConfirmedEffect::Delivered(..)))
 }
 
 pub(super) fn all_statements<'s>(

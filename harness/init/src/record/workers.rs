@@ -9,11 +9,12 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol;
 use rehearsal_manifest::protocol::QueueOperation;
 use rehearsal_manifest::protocol::redis::RedisConfig;
+use rehearsal_proxy::call::ConfirmedEffect;
 use rehearsal_redis::proxy::RedisRequest;
 use rehearsal_sql::{SqlRequest, Statement};
 
 use super::names;
-use super::observed::{ObservedRun, all_statements, is_delivery};
+use super::observed::{ObservedRun, all_statements, effects};
 
 /// A query counts as polling if a process runs it at least this many times.
 const MIN_POLLS: usize = 3;
@@ -74,7 +75,7 @@ pub(super) fn consumers(
                 .all(|other| other.consumes.is_empty());
         if process.consumes.is_empty()
             && has_preset
-            && (is_best_guess || is_delivery(manifest, recorded))
+            && (is_best_guess || shows_consumer(&effects(manifest, recorded), process.listens))
         {
             let queues = consumers.entry(role.clone()).or_default();
             // The bare name of a dependency stands for all its queues.
@@ -83,6 +84,22 @@ pub(super) fn consumers(
         }
     }
     consumers
+}
+
+/// Returns whether the `effects` of one call show that its process consumes a queue.
+///
+/// A worker can claim a table's row between its insert and the harness's scan. While no consumer is
+/// declared, the insert may then get the delivery too, so that is not enough for a server.
+fn shows_consumer(effects: &[ConfirmedEffect], is_server: bool) -> bool {
+    let has_sent = |id: &str| {
+        effects
+            .iter()
+            .any(|effect| matches!(effect, ConfirmedEffect::Sent(sent) if sent.message_id == id))
+    };
+    effects.iter().any(|effect| match effect {
+        ConfirmedEffect::Delivered(message, _) => !is_server || !has_sent(&message.message_id),
+        _ => false,
+    })
 }
 
 fn is_receive(action: &str) -> bool {
@@ -251,4 +268,37 @@ fn polling_query<'s>(
     }
     let most_frequent = counts.into_iter().max_by_key(|(_, (count, _))| *count);
     most_frequent.map(|((dependency, _), (_, statement))| (dependency.clone(), statement))
+}
+
+#[cfg(test)]
+mod tests {
+    use rehearsal_proxy::call::{MessageContent, QueueMessage};
+
+    use super::*;
+
+    fn message(id: &str) -> QueueMessage {
+        QueueMessage {
+            queue: "jobs".into(),
+            message_id: id.into(),
+            ids: Vec::new(),
+            content: MessageContent::default(),
+        }
+    }
+
+    #[test]
+    fn server_is_not_a_consumer_for_receiving_what_the_same_call_sent() {
+        for (sent, is_server, expected) in
+            [("1", true, false), ("2", true, true), ("1", false, true)]
+        {
+            let effects = [
+                ConfirmedEffect::Sent(message(sent)),
+                ConfirmedEffect::Delivered(message("1"), "1~1".into()),
+            ];
+            assert_eq!(
+                shows_consumer(&effects, is_server),
+                expected,
+                "{sent} {is_server}"
+            );
+        }
+    }
 }
