@@ -223,7 +223,7 @@ impl Environment {
         };
         report(&match &restored {
             Ok(()) => "using the cached database (--no-cache prepares it again)".to_owned(),
-            Err(reason) => format!("preparing the database ({reason})"),
+            Err(reason) => format!("running the `prepare` commands ({reason})"),
         });
         if restored.is_ok() {
             return Ok(self.servers.save_prepared().await?);
