@@ -18,6 +18,7 @@ pub mod excerpt;
 pub mod ids;
 pub mod index;
 pub mod iter;
+mod members;
 pub mod message_filter;
 pub mod normalized;
 pub mod private_dir;

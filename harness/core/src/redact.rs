@@ -2,13 +2,14 @@
 //!
 //! A [`Redactor`] replaces three things:
 //!
-//! - Registered secrets, and the password or the AWS signature of any URL become `***`.
+//! - Registered secrets, and the password or the AWS signature of any URL become a *mask*, such as
+//!   `***(API_KEY#3f9a12)`. It has the secret's name, if there is one, and the start of its digest.
 //! - The value of a sensitive JSON member becomes a *digest*, which is a short keyed hash.
 //! - Values from sensitive members, columns and headers become digests everywhere else too.
 //!
 //! Digests are computed with a random key that is never stored. Within one harness process, equal
-//! values have equal digests. Without the key, even a short value cannot be recovered by brute
-//! force.
+//! values have equal digests and different values have different ones. Without the key, even a short
+//! value cannot be recovered by brute force.
 //!
 //! Only output is redacted. The proxies, correlation and the checker work with the real values.
 
@@ -19,9 +20,11 @@ use std::ops::Bound::{Included, Unbounded};
 use std::sync::{LazyLock, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use base64::Engine as _;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_decode_str, utf8_percent_encode};
+use regex::Regex;
 use ring::hmac;
 
+use crate::members::{closing_quote, opening_quote, secret_members, unescape, unquoted_length};
 use crate::secret::{
     MASK, MIN_BARE_LEN, is_distinctive, is_secret_name, is_token, names_secret_url,
     secret_parameters, url_parts,
@@ -30,6 +33,12 @@ use crate::secret::{
 /// The text that `explore` shows for a value that may vary. It is never replaced with a digest.
 const ANY: &str = "<any>";
 const DIGEST_PREFIX: &str = "digest:";
+/// The number of hex digits in a mask. They only have to tell apart the values in one report.
+const MASK_DIGITS: usize = 6;
+/// The texts between a name and its value, in the formats that bodies, logs and reports use.
+const SEPARATORS: [&str; 12] = [
+    "=", ": ", "='", "=\"", ": \"", ">", "\":\"", "\": \"", "': '", "\\\":\\\"", "\\\": \\\"", "\"\r\n\r\n",
+];
 /// The marker for truncated text.
 const ELLIPSIS: &[u8] = "…".as_bytes();
 /// The marker that PostgreSQL appends when it truncates a value in an error message.
@@ -101,8 +110,8 @@ struct State {
 }
 
 enum Rule {
-    /// A value that is known before any call has it. `labeled` also names its variable.
-    Secret { plain: String, labeled: String },
+    /// A value that is known before any call has it.
+    Secret(String),
     /// A value that was found in a call or a table.
     Learned(String),
     /// The pattern is `://`.
@@ -139,6 +148,8 @@ enum Match<'s> {
     Incomplete,
     /// The bytes from the start offset to the end offset must be replaced with this text.
     Replace(usize, usize, &'s str),
+    /// The bytes from the start offset to the end offset are a secret that has not been registered.
+    Unregistered(usize, usize),
     /// The bytes from the start offset to the end offset are the value of a sensitive JSON member.
     /// They must be replaced with their digest.
     Value(usize, usize),
@@ -148,7 +159,7 @@ impl Redactor {
     /// Registers a password to mask.
     pub fn add_password(&self, value: &str) {
         for name in ["password", "Password", "PASSWORD"] {
-            self.add_secret(name, value, None);
+            self.register(name, value, &self.mask("", value), Rule::Secret);
         }
     }
 
@@ -158,7 +169,7 @@ impl Redactor {
         for (at, _) in text.match_indices("://") {
             let url = &text[at..];
             let in_authority = match url_password(url.as_bytes(), InputEnd::Complete) {
-                Match::Replace(start, end, _) => Some(&url[start..end]),
+                Match::Unregistered(start, end) => Some(&url[start..end]),
                 _ => None,
             };
             let parameters = url.split(['?', '&', ' ']);
@@ -204,15 +215,19 @@ impl Redactor {
     pub fn observe_variable(&self, name: &str, value: &str) {
         self.add_url_passwords(value);
         if self.names(Source::Variable).contains(name) {
-            // Programs often print a private key or a certificate line by line, so register each
-            // line too.
-            let lines = value
-                .lines()
-                .map(str::trim)
-                .filter(|line| is_distinctive(line));
-            for part in lines.chain(url_parts(value, true)).chain([value]) {
+            for part in url_parts(value, true) {
                 self.add_variable_part(name, part);
             }
+            self.add_lines(name, value);
+        }
+    }
+
+    /// Programs often print a private key or a certificate line by line, so this registers each line
+    /// too.
+    fn add_lines(&self, name: &str, value: &str) {
+        let lines = value.lines().map(str::trim);
+        for part in lines.filter(|line| is_distinctive(line)).chain([value]) {
+            self.add_variable_part(name, part);
         }
     }
 
@@ -224,6 +239,11 @@ impl Redactor {
         }
         self.observe_variable(name, value);
         self.guess_url_parts(name, value);
+        // A connection string or a key file has names of its own.
+        for (member, part) in secret_members(value.as_bytes()) {
+            let name = if is_distinctive(&part) { name } else { &member };
+            self.add_lines(name, &part);
+        }
     }
 
     /// Registers the secret parts of a URL in the variable `name`.
@@ -234,45 +254,53 @@ impl Redactor {
     }
 
     fn add_variable_part(&self, name: &str, part: &str) {
-        // Masking a text twice must give the same result, so the label must not contain the secret.
-        let label = (!name.contains(part)).then_some(name);
-        self.add_secret(name, part, label);
-        self.add_secret(name, &percent_decode_str(part).decode_utf8_lossy(), label);
+        let mask = self.mask(name, part);
+        for form in [part, &percent_decode_str(part).decode_utf8_lossy()] {
+            self.register(name, form, &mask, Rule::Secret);
+        }
     }
 
     /// Registers the values of the secret parameters in the query of a request.
     pub fn observe_query(&self, query: &str) {
-        for value in secret_parameters(query) {
-            self.add_sent(value);
-            self.add_sent(&percent_decode_str(value).decode_utf8_lossy());
+        for (name, value) in secret_parameters(query) {
+            self.add_sent(name, value);
+            self.add_sent(name, &percent_decode_str(value).decode_utf8_lossy());
         }
     }
 
-    fn add_credentials(&self, value: &str) {
+    /// Registers the values of the secret members in the body of a request, a reply or a message.
+    pub fn observe_body(&self, body: &[u8]) {
+        for (name, value) in secret_members(body) {
+            self.add_sent(&name, &value);
+        }
+    }
+
+    fn add_credentials(&self, name: &str, value: &str) {
         let (scheme, token) = value.split_once(' ').unwrap_or(("", value));
         // A list of parameters is a signature, which is new in each request and reveals no secret.
         if token.contains(',') {
             return;
         }
-        self.add_sent(token);
+        self.add_sent(name, token);
         if scheme.eq_ignore_ascii_case("basic")
             && let Ok(login) = base64::engine::general_purpose::STANDARD.decode(token)
             && let Some((user, password)) = String::from_utf8_lossy(&login).split_once(':')
         {
             // Some services take their key as the user.
-            self.add_sent(if password.is_empty() { user } else { password });
+            self.add_sent(name, if password.is_empty() { user } else { password });
         }
     }
 
-    /// Masks a credential that was seen in a request, unless it could occur by chance in other
-    /// text.
-    fn add_sent(&self, value: &str) {
-        if is_distinctive(value) && !self.read().patterns.contains_key(value.as_bytes()) {
-            let forms = encodings(value);
-            let mut state = self.write();
-            for form in forms {
-                state.insert(form, Rule::Learned(MASK.to_owned()));
-            }
+    /// Masks a credential that was seen in a call.
+    fn add_sent(&self, name: &str, value: &str) {
+        // Most calls repeat a known credential, and its encodings are expensive to compute.
+        let pattern = if is_distinctive(value) {
+            value.to_owned()
+        } else {
+            format!("{name}={value}")
+        };
+        if !value.starts_with(MASK) && !self.read().patterns.contains_key(pattern.as_bytes()) {
+            self.register(name, value, &self.mask(name, value), Rule::Learned);
         }
     }
 
@@ -291,7 +319,7 @@ impl Redactor {
                 self.add_digested(part);
             }
         } else if is_secret_name(name) {
-            self.add_credentials(value);
+            self.add_credentials(name, value);
         }
     }
 
@@ -332,10 +360,19 @@ impl Redactor {
     }
 
     /// Redacts text that identifies a test or a finding. The result has no digests, and shows a
-    /// variable's value as `***(NAME)`. It therefore stays the same if a secret is replaced, and texts
-    /// with different variables stay different.
+    /// secret as `***(NAME)`. It therefore stays the same if a secret is replaced, and texts with
+    /// different variables stay different. The text may be masked already, as in a saved result.
     pub fn stable<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        self.string(text, Purpose::Key)
+        static DIGITS: LazyLock<Regex> = LazyLock::new(|| {
+            let digits = format!("#[0-9a-f]{{{MASK_DIGITS}}}");
+            Regex::new(&format!(r"(\*\*\*)(?:\({digits}\)|(\([[:word:].-]+){digits}(\)))"))
+                .expect("the pattern is valid")
+        });
+        let masked = self.string(text, Purpose::Key);
+        if !masked.contains(MASK) {
+            return masked;
+        }
+        DIGITS.replace_all(&masked, "$1$2$3").into_owned().into()
     }
 
     /// Redacts the content of a call, which may be binary and may have been truncated.
@@ -414,14 +451,13 @@ impl Redactor {
 
     /// Registers a secret. If `value` is a common word such as `postgres`, it would also match
     /// ordinary text. It is then masked only after `name`, as in `PASSWORD=postgres`.
-    fn add_secret(&self, name: &str, value: &str, label: Option<&str>) {
+    fn register(&self, name: &str, value: &str, mask: &str, rule: fn(String) -> Rule) {
         if value.is_empty() {
             return;
         }
         let mut prefixes = vec![String::new()];
         if !is_distinctive(value) {
-            let separators = ["=", ": ", "='", "=\"", "\":\"", "\": \"", "': '"];
-            prefixes = separators
+            prefixes = SEPARATORS
                 .map(|separator| format!("{name}{separator}"))
                 .into();
         }
@@ -429,13 +465,19 @@ impl Redactor {
         let mut state = self.write();
         for form in forms {
             for prefix in &prefixes {
-                let plain = format!("{prefix}{MASK}");
-                let labeled =
-                    label.map_or_else(|| plain.clone(), |label| format!("{plain}({label})"));
-                let replacement = Rule::Secret { plain, labeled };
-                state.insert(format!("{prefix}{form}"), replacement);
+                state.insert(format!("{prefix}{form}"), rule(format!("{prefix}{mask}")));
             }
         }
+    }
+
+    fn mask(&self, name: &str, value: &str) -> String {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+        // Masking a text twice must give the same result, so the mask must not contain the secret. A
+        // short value already follows its name.
+        let has_name = is_distinctive(value) && !name.contains(value) && name.bytes().all(is_plain);
+        let name = if has_name { name } else { "" };
+        let digits = &self.keyed_hash(value.as_bytes())[..MASK_DIGITS];
+        format!("{MASK}({name}#{digits})")
     }
 
     fn digest(&self, value: &[u8]) -> String {
@@ -494,6 +536,10 @@ impl Redactor {
                 }
                 Match::Incomplete => break,
                 Match::Replace(start, stop, replacement) => (start, stop, replacement.to_owned()),
+                Match::Unregistered(start, stop) => {
+                    let value = percent_decode(&rest[start..stop]).decode_utf8_lossy();
+                    (start, stop, self.mask("", &value))
+                }
                 Match::Value(start, stop) => {
                     let value = unescape(&String::from_utf8_lossy(&rest[start..stop]));
                     let mut digest = self.digest(value.as_bytes());
@@ -551,7 +597,7 @@ impl State {
         // A secret keeps its first label, and a learned value never replaces an existing rule.
         let is_kept = matches!(
             (self.patterns.get(&pattern), &rule),
-            (Some(Rule::Secret { .. }), _) | (Some(_), Rule::Learned(_))
+            (Some(Rule::Secret(_)), _) | (Some(_), Rule::Learned(_))
         );
         if !is_kept {
             self.patterns.insert(pattern, rule);
@@ -592,7 +638,7 @@ impl State {
             let is_truncated = rest[shared..].starts_with(ELLIPSIS)
                 || rest[shared..].starts_with(DOTS)
                 || (end == InputEnd::Truncated && shared == rest.len());
-            let is_value = matches!(rule, Rule::Secret { .. } | Rule::Learned(_)) && applies(rule);
+            let is_value = matches!(rule, Rule::Secret(_) | Rule::Learned(_)) && applies(rule);
             if is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
                 if is_truncated {
                     return Match::Replace(0, shared, MASK);
@@ -608,18 +654,22 @@ impl State {
         while let Some((pattern, rule)) = self.at_or_before(prefix) {
             let shared = common_prefix(pattern, prefix);
             if shared == pattern.len() && applies(rule) {
-                return match rule {
-                    Rule::Secret { plain, .. } if purpose == Purpose::Display => {
-                        Match::Replace(0, shared, plain)
+                let found = match rule {
+                    Rule::Learned(text) if purpose == Purpose::Key && !text.contains(MASK) => {
+                        Match::Replace(0, shared, MASK)
                     }
-                    Rule::Learned(_) if purpose == Purpose::Key => Match::Replace(0, shared, MASK),
-                    Rule::Secret { labeled: text, .. } | Rule::Learned(text) => {
-                        Match::Replace(0, shared, text)
-                    }
+                    Rule::Secret(text) | Rule::Learned(text) => Match::Replace(0, shared, text),
                     Rule::Url => url_password(rest, end),
                     Rule::Parameter => parameter_value(rest, shared, end),
                     Rule::Member => member_value(rest, shared, end),
                 };
+                // A variable has the same mask wherever it appears.
+                if let Match::Unregistered(start, stop) = found
+                    && let Some(Rule::Secret(text)) = self.patterns.get(&rest[start..stop])
+                {
+                    return Match::Replace(start, stop, text);
+                }
+                return found;
             }
             prefix = &rest[..shared.min(pattern.len() - 1)];
         }
@@ -641,7 +691,7 @@ fn parameter_value(rest: &[u8], start: usize, end: InputEnd) -> Match<'static> {
     } else if stop == start {
         Match::None
     } else {
-        Match::Replace(start, stop, MASK)
+        Match::Unregistered(start, stop)
     }
 }
 
@@ -720,10 +770,10 @@ fn url_password(rest: &[u8], end: InputEnd) -> Match<'static> {
             .unwrap_or_default(),
     };
     let is_placeholder = password.starts_with(b"${") && password.ends_with(b"}");
-    if is_placeholder || password.iter().all(|byte| *byte == b'*') {
+    if is_placeholder || password.starts_with(MASK.as_bytes()) || password.iter().all(|byte| *byte == b'*') {
         return Match::None;
     }
-    Match::Replace(start, start + password.len(), MASK)
+    Match::Unregistered(start, start + password.len())
 }
 
 /// Finds the value in `"name": value`. `name_end` is the offset just after the quoted name.
@@ -758,62 +808,6 @@ fn member_value(rest: &[u8], name_end: usize, end: InputEnd) -> Match<'static> {
     }
 }
 
-/// Returns the quote at the start of `bytes`. If the quote is escaped, as in JSON inside a JSON
-/// string, the result includes the backslashes.
-fn opening_quote(bytes: &[u8]) -> &[u8] {
-    let backslashes = bytes.iter().take_while(|byte| **byte == b'\\').count();
-    match bytes.get(backslashes) {
-        Some(b'"' | b'\'') => &bytes[..=backslashes],
-        _ => &[],
-    }
-}
-
-/// Returns the length of a string's content, up to the closing `quote`.
-fn closing_quote(bytes: &[u8], quote: &[u8]) -> Option<usize> {
-    let (mark, escapes) = quote.split_last()?;
-    let mut backslashes = 0;
-    for (at, byte) in bytes.iter().enumerate() {
-        // Each time JSON is embedded in a JSON string, its backslashes are doubled. The number of
-        // backslashes therefore shows whether this quote ends the string or is part of its content.
-        if byte == mark && backslashes % (2 * quote.len()) == escapes.len() {
-            return Some(at - escapes.len());
-        }
-        backslashes = if *byte == b'\\' { backslashes + 1 } else { 0 };
-    }
-    None
-}
-
-/// Returns the length of the number, literal, array or object at the start of `bytes`.
-fn unquoted_length(bytes: &[u8]) -> Option<usize> {
-    let mut at = 0;
-    let mut depth = 0_usize;
-    loop {
-        let quote = opening_quote(&bytes[at..]);
-        if depth > 0 && !quote.is_empty() {
-            at += 2 * quote.len() + closing_quote(&bytes[at + quote.len()..], quote)?;
-            continue;
-        }
-        match bytes.get(at)? {
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' if depth > 0 => depth -= 1,
-            b'}' | b']' | b',' | b' ' | b'\n' | b'"' if depth == 0 => return Some(at),
-            _ => {}
-        }
-        at += 1;
-    }
-}
-
-/// Removes all levels of JSON escaping.
-fn unescape(text: &str) -> String {
-    let mut text = text.to_owned();
-    while text.contains('\\')
-        && let Ok(decoded) = serde_json::from_str(&format!("\"{text}\""))
-    {
-        text = decoded;
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -824,14 +818,20 @@ mod tests {
         redactor
     }
 
+    /// Removes the names and the digits from the masks in `text`.
+    fn bare(text: &str) -> String {
+        let details = Regex::new(r"\([\w.-]*#[0-9a-f]{6}\)").unwrap();
+        details.replace_all(text, "").into_owned()
+    }
+
     #[test]
     fn masks_url_password_in_every_encoding() {
         let redactor = Redactor::default();
         redactor.add_url_passwords("redis://:p%40ss%22w0rd@host/0");
         for form in ["p%40ss%22w0rd", "p@ss\"w0rd", r#"p@ss\"w0rd"#, "p@ss\"w"] {
-            assert_eq!(redactor.text(&format!("a {form}… b")), "a ***… b");
+            assert_eq!(bare(&redactor.text(&format!("a {form}… b"))), "a ***… b");
         }
-        assert_eq!(redactor.text("a://u:unknown@h:1/"), "a://u:***@h:1/");
+        assert_eq!(bare(&redactor.text("a://u:unknown@h:1/")), "a://u:***@h:1/");
         let harmless = "http://h:80/a@b amqp://u:${q.password}@h";
         assert_eq!(redactor.text(harmless), harmless);
     }
@@ -839,7 +839,7 @@ mod tests {
     #[test]
     fn masks_common_password_only_in_context() {
         assert_eq!(
-            with_password("postgres").text("postgres://postgres:postgres@h PGPASSWORD=postgres"),
+            bare(&with_password("postgres").text("postgres://postgres:postgres@h PGPASSWORD=postgres")),
             "postgres://postgres:***@h PGPASSWORD=***"
         );
     }
@@ -854,7 +854,7 @@ mod tests {
         redactor.observe_header("idempotency-key", "Plain2");
         redactor.observe_variable("ORDER_KEY", "Plain3");
         assert_eq!(
-            redactor.text("Value1 /hooks/Value2 Value3 Value4 Bearer Value5"),
+            bare(&redactor.text("Value1 /hooks/Value2 Value3 Value4 Bearer Value5")),
             "*** /hooks/*** *** *** Bearer ***"
         );
         assert_eq!(
@@ -880,7 +880,7 @@ mod tests {
         let redactor = with_password("n0t-this");
         redactor.add_password("123456789012");
         assert_eq!(
-            redactor.json(r#"{"a":"\n0t-this","b":123456789012,"c":["\"n0t-this"]}"#),
+            bare(&redactor.json(r#"{"a":"\n0t-this","b":123456789012,"c":["\"n0t-this"]}"#)),
             r#"{"a":"\n0t-this","b":123456789012,"c":["\"***"]}"#
         );
     }
@@ -891,7 +891,7 @@ mod tests {
         redactor.add_name(Source::Member, "pin");
         let text = "a s3cret\nvalue b://u:pw@h {\"pin\": 12} (s3cret\nv...) s3c.";
         let expected = redactor.text(text);
-        assert!(expected.starts_with("a *** b://u:***@h {\"pin\": \"digest:"));
+        assert!(bare(&expected).starts_with("a *** b://u:***@h {\"pin\": \"digest:"));
         assert!(expected.ends_with("(***...) s3c."));
         for size in 1..text.len() {
             let mut pending = Vec::new();
@@ -933,11 +933,63 @@ mod tests {
         let redactor = Redactor::default();
         let url = "/k?X-Amz-Credential=AK%2F1&X-Amz-Signature=5a6c";
         let masked = "/k?X-Amz-Credential=***&X-Amz-Signature=***";
-        assert_eq!(redactor.text(url), masked);
+        assert_eq!(bare(&redactor.text(url)), masked);
         let mut pending = url.as_bytes().to_vec();
         let mut output = redactor.drain(&mut pending, false);
         pending.extend(b"ff'");
         output.extend(redactor.drain(&mut pending, true));
-        assert_eq!(output, format!("{masked}'").as_bytes());
+        assert_eq!(bare(str::from_utf8(&output).unwrap()), format!("{masked}'"));
+    }
+
+    #[test]
+    fn different_values_keep_different_masks() {
+        let redactor = Redactor::default();
+        for value in ["Value1", "Value2"] {
+            redactor.guess_variable("A_TOKEN", &format!("variable{value}"));
+            redactor.observe_header("x-api-key", &format!("header{value}"));
+            redactor.observe_body(format!("token=body{value}").as_bytes());
+            redactor.add_password(&format!("login{value}"));
+        }
+        let starts = ["variable", "header", "body", "login", "Bearer ", "?api_key=", "a://u:"];
+        for start in starts {
+            let masked = |value| redactor.text(&format!("{start}{value}@h")).into_owned();
+            assert!(!masked("Value1").contains("Value1"), "{start}");
+            assert_eq!(masked("Value1"), masked("Value1"));
+            assert_ne!(masked("Value1"), masked("Value2"));
+            assert_eq!(redactor.text(&masked("Value1")), masked("Value1"));
+        }
+    }
+
+    #[test]
+    fn a_saved_text_has_the_same_key_as_the_original() {
+        let redactor = Redactor::default();
+        redactor.guess_variable("A_TOKEN", "Value1");
+        redactor.observe_body(b"api_key=Value2&secret=Value3");
+        let text = "Value1/Value2/Value3?api_key=Value1 a://u:Value4@h";
+        let key = "***(A_TOKEN)/***(api_key)/***(secret)?api_key=***(A_TOKEN) a://u:***@h";
+        assert_eq!(redactor.stable(text), key);
+        assert_eq!(Redactor::default().stable(&redactor.text(text)), key);
+    }
+
+    #[test]
+    fn masks_the_secret_members_of_a_body() {
+        let redactor = Redactor::default();
+        let body = r#"{"to": "Plain1", "auth": {"apiKey": "Val/ue1", "password": "abc"}}"#;
+        redactor.observe_body(body.as_bytes());
+        let masked = r#"{"to": "Plain1", "auth": {"apiKey": "***", "password": "***"}}"#;
+        let nested = |text: &str| serde_json::Value::from(text).to_string();
+        assert_eq!(bare(&redactor.text(body)), masked);
+        assert_eq!(bare(&redactor.text(&nested(body))), nested(masked));
+        assert_eq!(bare(&redactor.text("abc Val%2Fue1")), "abc ***");
+    }
+
+    #[test]
+    fn masks_the_secrets_inside_a_variable() {
+        let redactor = Redactor::default();
+        redactor.guess_variable("STORAGE", "AccountName=Plain1;AccountKey=Value1==");
+        redactor.guess_variable("PG", "host=Plain2 password=Value2");
+        redactor.guess_variable("GOOGLE", r#"{"private_key":"Value3\nValue4"}"#);
+        let masked = redactor.text("Plain1 Plain2 Value1== Value2 Value3 Value4");
+        assert_eq!(bare(&masked), "Plain1 Plain2 *** *** *** ***");
     }
 }

@@ -10,6 +10,8 @@ pub(crate) const MIN_BARE_LEN: usize = 6;
 const MIN_BARE_WORD_LEN: usize = 12;
 /// The minimum length of a token that is recognized without a name.
 const MIN_TOKEN_LEN: usize = 20;
+/// The minimum length of a run that [`is_opaque`] can tell from a word.
+const MIN_OPAQUE_LEN: usize = 10;
 pub(crate) const MASK: &str = "***";
 
 /// The kinds of key that identify something and grant no access, as in `ROUTING_KEY`.
@@ -28,6 +30,14 @@ const PLAIN_KEYS: [&str; 14] = [
     "routing",
     "sort",
     "stream",
+];
+
+/// The kinds of key that always grant access.
+const ACCESS_KEYS: [&str; 6] = ["access", "account", "api", "auth", "private", "secret"];
+
+/// Every name that [`is_secret_name`] accepts contains one of these.
+pub(crate) const NAME_HINTS: [&str; 8] = [
+    "authorization", "credential", "key", "pass", "[_-]pat", "pwd", "secret", "token",
 ];
 
 /// Splits a name such as `X-Api-Key` or `apiKey` into lowercase words.
@@ -53,17 +63,29 @@ pub fn is_secret_name(name: &str) -> bool {
     let words = words(name);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
-        // These say where a secret is kept or used.
-        [.., "dir" | "file" | "path" | "url"] => false,
+        // These say where or when a secret is kept or used.
+        [.., "at" | "dir" | "file" | "path" | "url"] => false,
+        // A shell sets this to the working directory.
+        ["pwd"] => name != "PWD",
         [.., kind, "key"] if !PLAIN_KEYS.contains(&kind) => true,
         [
             ..,
-            "apikey" | "authorization" | "pass" | "passphrase" | "passwd" | "token",
-        ] => true,
+            "apikey" | "authorization" | "credential" | "credentials" | "pass" | "passphrase" | "passwd" | "pwd" | "token",
+        ] | [.., _, "pat"] => true,
         _ => words
             .iter()
             .any(|word| *word == "secret" || word.contains("password")),
     }
+}
+
+/// Returns whether a member of a body with a secret's `name` holds a secret. Many other things in a
+/// body are called keys, as in `"template_key": "welcome"` and `"file_key": "uploads/1.pdf"`.
+pub(crate) fn is_secret_member(name: &str, value: &str) -> bool {
+    let may_identify = matches!(
+        &words(name)[..],
+        [.., kind, last] if last == "key" && !ACCESS_KEYS.contains(&kind.as_str())
+    );
+    !value.is_empty() && (!may_identify || is_opaque(value))
 }
 
 /// Returns whether a URL in this variable grants access by itself, as that of a webhook does.
@@ -104,15 +126,30 @@ pub fn is_token(value: &str) -> bool {
         && value.split(['-', '.', '_']).any(is_random)
 }
 
-/// Returns the values of the secret parameters in a URL's query.
-pub(crate) fn secret_parameters(query: &str) -> impl Iterator<Item = &str> {
+/// Returns whether `value` has a run of letters and digits that does not read as words. This accepts
+/// more than [`is_token`], so use it only where a secret is likely, or where a mistake costs little.
+pub fn is_opaque(value: &str) -> bool {
+    let mut runs = value.split(|letter: char| !letter.is_ascii_alphanumeric());
+    runs.any(|run| {
+        let count = |kind: fn(&u8) -> bool| run.bytes().filter(kind).count();
+        let digits = count(u8::is_ascii_digit);
+        let capitals = count(u8::is_ascii_uppercase);
+        // Half of a random text is in capitals, and far less of a name such as `sendMessage`.
+        let is_mixed = (3..run.len()).contains(&digits)
+            || 3 * capitals >= run.len() && count(u8::is_ascii_lowercase) > 0;
+        run.len() >= MIN_TOKEN_LEN || run.len() >= MIN_OPAQUE_LEN && is_mixed
+    })
+}
+
+/// Returns the names and the values of the secret parameters in a URL's query.
+pub(crate) fn secret_parameters(query: &str) -> impl Iterator<Item = (&str, &str)> {
     query.split('&').filter_map(|parameter| {
         let (name, value) = parameter.split_once('=')?;
         // `key` is as often the name of a record.
         let is_secret = is_secret_name(name)
             || matches!(name, "sig" | "signature")
             || name == "key" && is_token(value);
-        is_secret.then_some(value)
+        is_secret.then_some((name, value))
     })
 }
 
@@ -137,7 +174,7 @@ pub(crate) fn url_parts(url: &str, is_secret: bool) -> Vec<&str> {
     parts.retain(|part| {
         is_token(part) || is_secret && (!is_word(part) || part.len() >= MIN_TOKEN_LEN)
     });
-    parts.extend(secret_parameters(query));
+    parts.extend(secret_parameters(query).map(|(_, value)| value));
     parts.retain(|part| is_distinctive(part));
     parts
 }
@@ -208,13 +245,15 @@ mod tests {
     #[test]
     fn recognizes_the_usual_names() {
         for name in
-            "SMS_API_KEY GH_TOKEN SECRET_KEY_BASE PGPASSWORD X-Key apiKey Proxy-Authorization"
+            "SMS_API_KEY GH_TOKEN SECRET_KEY_BASE PGPASSWORD X-Key apiKey Proxy-Authorization GITHUB_PAT MYSQL_PWD"
                 .split(' ')
         {
             assert!(is_secret_name(name), "{name}");
+            let hints = regex::Regex::new(&NAME_HINTS.join("|")).unwrap();
+            assert!(hints.is_match(&name.to_lowercase()), "{name}");
         }
         for name in
-            "key ROUTING_KEY Idempotency-Key PASSWORD_FILE TOKEN_URL MONKEY secrets".split(' ')
+            "key ROUTING_KEY Idempotency-Key PASSWORD_FILE TOKEN_URL MONKEY secrets PWD".split(' ')
         {
             assert!(!is_secret_name(name), "{name}");
         }
@@ -248,5 +287,15 @@ mod tests {
         let plain =
             r#"post(env["API_KEY"], "a", token, "b", {"Authorization": "Bearer " + t}, key="c")"#;
         assert_eq!(mask_literals(plain), plain);
+    }
+
+    #[test]
+    fn tells_tokens_from_words() {
+        for value in ["xKqPzRtWvB", "re_a1b2c3d4e5", "qwhzkxmvbtrplsdfgjnc"] {
+            assert!(is_opaque(value), "{value}");
+        }
+        for value in "chat.postMessage subscriptions PRODUCTION eu-central-1 postgresql16 1700000000".split(' ') {
+            assert!(!is_opaque(value), "{value}");
+        }
     }
 }

@@ -195,6 +195,7 @@ impl History {
     /// To save space, the fields that repeated calls share are written once, in an `Event::Kind`
     /// entry. The line of the call omits the fields that its kind already has.
     pub fn append_call(&self, mut call: Event, payload: Payload) -> u64 {
+        redactor().observe_body(&payload.content);
         let mut inner = self.inner();
         let kind_match = inner.kinds.intern(&mut call, payload.statements.as_deref());
         let mut omitted = OmittedFields::default();
@@ -291,6 +292,7 @@ impl History {
     /// Creates a `Blob` for `content`. If the content is too long to store in the entry itself, it
     /// is written to the blob store.
     pub fn blob(&self, content: &[u8]) -> Blob {
+        redactor().observe_body(content);
         let redacted = redactor().content(content);
         let mut blob = Blob::new(&redacted);
         // The checker compares blobs by length and hash, so these two fields must describe the
@@ -310,6 +312,7 @@ impl History {
 
     /// Like [`History::blob`], but for the payload of a call or reply.
     pub fn content(&self, content: &[u8]) -> Content {
+        redactor().observe_body(content);
         let content = &*redactor().content(content);
         let blob = Blob::for_call(content)?;
         if blob.is_inline() {

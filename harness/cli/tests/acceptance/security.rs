@@ -234,7 +234,7 @@ fn masks_external_server_password() {
     let output = project.rehearse(&[]).output().unwrap();
     let printed = output_text(&output);
     assert!(printed.contains("redis://rehearse_"), "{printed}");
-    assert!(printed.contains("-1:***@127.0.0.1"), "{printed}");
+    assert!(printed.contains("-1:***(#"), "{printed}");
     project.assert_clean(&output);
     let run = fs::metadata(project.path("reports/latest")).unwrap();
     assert_eq!(run.mode() & 0o777, 0o700);

@@ -243,7 +243,7 @@ fn parses_dependencies() {
     let redactor = rehearsal_core::redact::Redactor::default();
     manifest.register_secrets(&redactor);
     assert_eq!(
-        redactor.text("password=other p%40ss password=p@ss"),
+        redactor.stable("password=other p%40ss password=p@ss"),
         "password=*** *** password=***"
     );
     let Some(SqsConfig { queues }) = manifest.dependencies[&DependencyName::new("queue")]

@@ -60,6 +60,10 @@ impl ProtocolRequest for HttpRequest {
         for (name, value) in self.headers.iter() {
             redactor.observe_header(name, value);
         }
+        // The history searches the body as it was sent, but a report shows it unpacked.
+        if let Some((_, unpacked)) = rehearsal_manifest::lookup::decompress(&self.body) {
+            redactor.observe_body(&unpacked);
+        }
     }
 
     fn payload(&self) -> Payload {

@@ -58,7 +58,9 @@ impl Interceptor for Passthrough {
 
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction> {
         // A `prepare` command may print what it has sent.
-        call.request.inner().register_sensitive(redactor());
+        let request = call.request.inner();
+        request.register_sensitive(redactor());
+        redactor().observe_body(&request.payload().content);
         Box::pin(async { RequestAction::Forward })
     }
 
