@@ -2,6 +2,9 @@
 //! parses `.env` files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 pub type Variables = BTreeMap<String, String>;
 
@@ -110,36 +113,79 @@ fn expression(text: &str, variables: &Variables) -> Result<String, String> {
 pub fn parse_env_file(text: &str, outer: &Variables) -> Variables {
     let mut variables = Variables::new();
     let mut visible = outer.clone();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        let line = line.trim();
-        let line = line.strip_prefix("export ").unwrap_or(line);
-        let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with('#')) else {
-            continue;
-        };
-        let mut value = value.trim().to_owned();
-        // A quoted value, such as a private key, can continue on the next lines.
-        if let Some(quote @ ('"' | '\'')) = value.chars().next()
-            && !value[1..].contains(quote)
-            && let Some(last) = lines.clone().position(|line| line.contains(quote))
-        {
-            value.extend(lines.by_ref().take(last + 1).flat_map(|line| ["\n", line]));
-        }
-        let quoted = |quote: char| {
-            let inner = value.strip_prefix(quote)?;
-            inner.find(quote).map(|end| &inner[..end])
-        };
-        let plain = || value.split(" #").next().unwrap_or_default().trim_end();
-        let value = if let Some(literal) = quoted('\'') {
-            literal.to_owned()
-        } else {
-            let value = quoted('"').unwrap_or_else(plain);
-            substitute(value, &visible).unwrap_or_else(|_| value.to_owned())
-        };
-        visible.insert(name.trim().to_owned(), value.clone());
-        variables.insert(name.trim().to_owned(), value);
+    for entry in entries(text) {
+        let value = entry.value(&visible);
+        visible.insert(entry.name.to_owned(), value.clone());
+        variables.insert(entry.name.to_owned(), value);
     }
     variables
+}
+
+/// Returns each value that a program can get from a `.env` file, with its name. Libraries differ in
+/// whether they substitute variables, in where a comment starts, and in which duplicate wins.
+pub fn possible_values(text: &str) -> Vec<(String, String)> {
+    let variables = parse_env_file(text, &Variables::new());
+    let mut values = Vec::new();
+    for entry in entries(text) {
+        let mut readings = BTreeSet::from([entry.value(&variables), entry.written.to_owned()]);
+        if entry.quote.is_none() {
+            readings.extend(entry.written.split('#').next().map(str::to_owned));
+        }
+        values.extend(
+            readings
+                .into_iter()
+                .map(|value| (entry.name.to_owned(), value)),
+        );
+    }
+    values
+}
+
+/// One assignment in a `.env` file.
+struct Entry<'t> {
+    name: &'t str,
+    quote: Option<char>,
+    /// The value without its quotes or its comment.
+    written: &'t str,
+}
+
+impl Entry<'_> {
+    fn value(&self, variables: &Variables) -> String {
+        let value = match self.quote {
+            None => self.written.to_owned(),
+            Some('"') => {
+                let unescape = |part: &str| part.replace("\\n", "\n").replace("\\\"", "\"");
+                Vec::from_iter(self.written.split("\\\\").map(unescape)).join("\\")
+            }
+            Some(_) => return self.written.to_owned(),
+        };
+        substitute(&value, variables).unwrap_or(value)
+    }
+}
+
+fn entries(text: &str) -> impl Iterator<Item = Entry<'_>> {
+    // A quoted value, such as a private key, can continue on the next lines.
+    static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
+        let name = r"(?m)^[ \t]*(?:export[ \t]+)?([^ \t\n#=:]+)[ \t]*(?:=|: )[ \t]*";
+        let value = r#"(?:"((?:\\.|[^"])*)"|'([^']*)'|`([^`]*)`|(.*))"#;
+        Regex::new(&format!("{name}{value}")).expect("the pattern is valid")
+    });
+    let text = text.trim_start_matches('\u{feff}');
+    ASSIGNMENT.captures_iter(text).filter_map(|captures| {
+        let mut groups = [Some('"'), Some('\''), Some('`'), None]
+            .into_iter()
+            .zip(2..);
+        let (quote, value) =
+            groups.find_map(|(quote, group)| Some((quote, captures.get(group)?)))?;
+        let written = match quote {
+            Some(_) => value.as_str(),
+            None => value.as_str().split(" #").next()?.trim_end(),
+        };
+        Some(Entry {
+            name: captures.get(1)?.as_str(),
+            quote,
+            written,
+        })
+    })
 }
 
 #[cfg(test)]
@@ -176,5 +222,23 @@ mod tests {
         for text in ["${A", "${}", "${A%b}"] {
             assert!(substitute(text, &variables).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn reads_the_quotes_and_separators_of_other_libraries() {
+        let text = "\u{feff}A=\"{\\\"a\\\":\\n\\\\n}\"\r\nB=`x'y`\r\nC: 3\r\n# D=4\r\nE=\r\nF=6";
+        let variables = parse_env_file(text, &Variables::new());
+        assert_eq!(
+            Vec::from_iter(variables.values()),
+            ["{\"a\":\n\\n}", "x'y", "3", "", "6"]
+        );
+    }
+
+    #[test]
+    fn lists_the_values_that_any_library_can_read() {
+        let values = possible_values("A=x$y\nA=a#b")
+            .into_iter()
+            .map(|(_, value)| value);
+        assert_eq!(Vec::from_iter(values), ["x", "x$y", "a", "a#b"]);
     }
 }

@@ -17,7 +17,9 @@ pub(crate) fn secret_members(body: &[u8]) -> Vec<(String, String)> {
         LazyLock::new(|| Regex::new("%22%3[Aa]").expect("the pattern is valid"));
     let mut members = search(body);
     if ENCODED_JSON.is_match(body) {
-        let spaced = body.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte });
+        let spaced = body
+            .iter()
+            .map(|byte| if *byte == b'+' { b' ' } else { *byte });
         let decoded: Vec<u8> = percent_decode(&Vec::from_iter(spaced)).collect();
         members.extend(search(&decoded));
     }
@@ -59,7 +61,9 @@ fn values_after_name(before: &[u8], after: &[u8]) -> Option<Vec<String>> {
         Some(text(&bytes[..length]))
     };
     let mut brackets = [&b"]"[..], b"%5D"].into_iter();
-    let after = brackets.find_map(|bracket| after.strip_prefix(bracket)).unwrap_or(after);
+    let after = brackets
+        .find_map(|bracket| after.strip_prefix(bracket))
+        .unwrap_or(after);
     if let [b'>', content @ ..] = after {
         let is_opening_tag = before.ends_with(b"<") || before.ends_with(b":");
         let value = until(content, b"<").filter(|_| is_opening_tag)?;
@@ -71,14 +75,20 @@ fn values_after_name(before: &[u8], after: &[u8]) -> Option<Vec<String>> {
         let headers = rest.windows(4).position(|window| window == b"\r\n\r\n")?;
         return Some(vec![until(&rest[headers + 4..], b"\r\n--")?]);
     }
-    if let Some(value) = rest.strip_prefix(b"=").filter(|value| !value.starts_with(b">")) {
+    if let Some(value) = rest
+        .strip_prefix(b"=")
+        .filter(|value| !value.starts_with(b">"))
+    {
         return match quoted(value) {
             Some((value, _)) => Some(vec![value]),
             None => form_value(value),
         };
     }
     let rest = rest.trim_ascii_start();
-    let value = rest.strip_prefix(b":").or(rest.strip_prefix(b"=>"))?.trim_ascii_start();
+    let value = rest
+        .strip_prefix(b":")
+        .or(rest.strip_prefix(b"=>"))?
+        .trim_ascii_start();
     if let Some((value, _)) = quoted(value) {
         return Some(vec![value]);
     }

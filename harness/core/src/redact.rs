@@ -20,7 +20,9 @@ use std::ops::Bound::{Included, Unbounded};
 use std::sync::{LazyLock, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use base64::Engine as _;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{
+    AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_decode_str, utf8_percent_encode,
+};
 use regex::Regex;
 use ring::hmac;
 
@@ -37,7 +39,18 @@ const DIGEST_PREFIX: &str = "digest:";
 const MASK_DIGITS: usize = 6;
 /// The texts between a name and its value, in the formats that bodies, logs and reports use.
 const SEPARATORS: [&str; 12] = [
-    "=", ": ", "='", "=\"", ": \"", ">", "\":\"", "\": \"", "': '", "\\\":\\\"", "\\\": \\\"", "\"\r\n\r\n",
+    "=",
+    ": ",
+    "='",
+    "=\"",
+    ": \"",
+    ">",
+    "\":\"",
+    "\": \"",
+    "': '",
+    "\\\":\\\"",
+    "\\\": \\\"",
+    "\"\r\n\r\n",
 ];
 /// The marker for truncated text.
 const ELLIPSIS: &[u8] = "…".as_bytes();
@@ -365,8 +378,10 @@ impl Redactor {
     pub fn stable<'t>(&self, text: &'t str) -> Cow<'t, str> {
         static DIGITS: LazyLock<Regex> = LazyLock::new(|| {
             let digits = format!("#[0-9a-f]{{{MASK_DIGITS}}}");
-            Regex::new(&format!(r"(\*\*\*)(?:\({digits}\)|(\([[:word:].-]+){digits}(\)))"))
-                .expect("the pattern is valid")
+            Regex::new(&format!(
+                r"(\*\*\*)(?:\({digits}\)|(\([[:word:].-]+){digits}(\)))"
+            ))
+            .expect("the pattern is valid")
         });
         let masked = self.string(text, Purpose::Key);
         if !masked.contains(MASK) {
@@ -770,7 +785,10 @@ fn url_password(rest: &[u8], end: InputEnd) -> Match<'static> {
             .unwrap_or_default(),
     };
     let is_placeholder = password.starts_with(b"${") && password.ends_with(b"}");
-    if is_placeholder || password.starts_with(MASK.as_bytes()) || password.iter().all(|byte| *byte == b'*') {
+    if is_placeholder
+        || password.starts_with(MASK.as_bytes())
+        || password.iter().all(|byte| *byte == b'*')
+    {
         return Match::None;
     }
     Match::Unregistered(start, start + password.len())
@@ -839,7 +857,10 @@ mod tests {
     #[test]
     fn masks_common_password_only_in_context() {
         assert_eq!(
-            bare(&with_password("postgres").text("postgres://postgres:postgres@h PGPASSWORD=postgres")),
+            bare(
+                &with_password("postgres")
+                    .text("postgres://postgres:postgres@h PGPASSWORD=postgres")
+            ),
             "postgres://postgres:***@h PGPASSWORD=***"
         );
     }
@@ -950,7 +971,15 @@ mod tests {
             redactor.observe_body(format!("token=body{value}").as_bytes());
             redactor.add_password(&format!("login{value}"));
         }
-        let starts = ["variable", "header", "body", "login", "Bearer ", "?api_key=", "a://u:"];
+        let starts = [
+            "variable",
+            "header",
+            "body",
+            "login",
+            "Bearer ",
+            "?api_key=",
+            "a://u:",
+        ];
         for start in starts {
             let masked = |value| redactor.text(&format!("{start}{value}@h")).into_owned();
             assert!(!masked("Value1").contains("Value1"), "{start}");

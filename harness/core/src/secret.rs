@@ -37,7 +37,14 @@ const ACCESS_KEYS: [&str; 6] = ["access", "account", "api", "auth", "private", "
 
 /// Every name that [`is_secret_name`] accepts contains one of these.
 pub(crate) const NAME_HINTS: [&str; 8] = [
-    "authorization", "credential", "key", "pass", "[_-]pat", "pwd", "secret", "token",
+    "authorization",
+    "credential",
+    "key",
+    "pass",
+    "[_-]pat",
+    "pwd",
+    "secret",
+    "token",
 ];
 
 /// Splits a name such as `X-Api-Key` or `apiKey` into lowercase words.
@@ -70,8 +77,10 @@ pub fn is_secret_name(name: &str) -> bool {
         [.., kind, "key"] if !PLAIN_KEYS.contains(&kind) => true,
         [
             ..,
-            "apikey" | "authorization" | "credential" | "credentials" | "pass" | "passphrase" | "passwd" | "pwd" | "token",
-        ] | [.., _, "pat"] => true,
+            "apikey" | "authorization" | "credential" | "credentials" | "pass" | "passphrase"
+            | "passwd" | "pwd" | "token",
+        ]
+        | [.., _, "pat"] => true,
         _ => words
             .iter()
             .any(|word| *word == "secret" || word.contains("password")),
@@ -294,7 +303,10 @@ mod tests {
         for value in ["xKqPzRtWvB", "re_a1b2c3d4e5", "qwhzkxmvbtrplsdfgjnc"] {
             assert!(is_opaque(value), "{value}");
         }
-        for value in "chat.postMessage subscriptions PRODUCTION eu-central-1 postgresql16 1700000000".split(' ') {
+        for value in
+            "chat.postMessage subscriptions PRODUCTION eu-central-1 postgresql16 1700000000"
+                .split(' ')
+        {
             assert!(!is_opaque(value), "{value}");
         }
     }

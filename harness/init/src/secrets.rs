@@ -167,10 +167,11 @@ pub(super) fn save(secrets: &Environment, root: &Path) -> Result<(), CreateError
             .append(true)
             .mode(0o600)
             .open(&path)?;
-        match (value.contains('\''), value.contains('"')) {
-            (false, _) => writeln!(file, "{name}='{value}'"),
-            (true, false) => writeln!(file, "{name}=\"{}\"", literal(value)),
-            (true, true) => writeln!(file, "{name}={}", literal(value)),
+        if value.contains('\'') {
+            let escaped = literal(value).replace('\\', "\\\\").replace('"', "\\\"");
+            writeln!(file, "{name}=\"{escaped}\"")
+        } else {
+            writeln!(file, "{name}='{value}'")
         }
     });
     written.map_err(|error| CreateError::Write { path, error })

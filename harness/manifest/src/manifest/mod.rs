@@ -1,5 +1,6 @@
 //! The validated [`Manifest`] and its accessors.
 
+mod env_files;
 mod load;
 mod names;
 mod samples;
@@ -7,14 +8,15 @@ mod warnings;
 
 pub(crate) use self::load::RootKeys;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_core::normalized::Signature;
-use rehearsal_core::redact::Redactor;
-use rehearsal_core::secret::is_distinctive;
+use rehearsal_core::redact::{self, Redactor};
+use rehearsal_core::secret::{is_distinctive, is_opaque};
 use rehearsal_core::text::short_list;
 use rehearsal_core::url::match_path;
 
@@ -164,7 +166,8 @@ impl Manifest {
         })
     }
 
-    /// Tells `redactor` to mask the values listed under `secrets`, and those that it can recognize.
+    /// Tells `redactor` to mask the values listed under `secrets`, and those that it can recognize in
+    /// the manifest and in the project's env files.
     pub fn register_secrets(&self, redactor: &Redactor) {
         for (source, name) in &self.secrets.0 {
             redactor.add_name(*source, name);
@@ -203,7 +206,11 @@ impl Manifest {
                     .then(|| "http://host".to_owned())
             })
         };
+        let mut texts = Vec::new();
         for command in commands.chain(&self.prepare) {
+            let root = |placeholder: &str| (placeholder == "root").then(|| ".".to_owned());
+            let templates = command.words.iter().chain(command.environment.values());
+            texts.extend(templates.filter_map(|template| template.render(&root).ok()));
             // Only `${setting.…}` placeholders can be filled in at this point. A variable that uses
             // any other placeholder is passed to the redactor later, when the process starts.
             for (name, template) in &command.environment {
@@ -214,25 +221,49 @@ impl Manifest {
                 }
             }
         }
+        self.register_env_files(redactor, &texts);
+    }
+
+    /// Registers the secrets in the env files that the system may load. `texts` has the arguments and
+    /// the variables of its commands, which can name such a file, as in `--env-file=keys`.
+    fn register_env_files(&self, redactor: &Redactor, texts: &[String]) {
+        let words = texts
+            .iter()
+            .flat_map(|text| text.split([' ', '=', ',', ';', '"', '\'']));
+        for (name, value) in env_files::variables(&self.root, &BTreeSet::from_iter(words)) {
+            // Such a file exists to hold secrets, so a value is suspect under any name.
+            let is_one_word =
+                !value.contains([' ', ':', '@', ',', '{']) && !value.starts_with(['/', '.']);
+            if is_one_word && is_opaque(&value) && !self.has_name_with(&value) {
+                redactor.add_name(redact::Source::Variable, &name);
+            }
+            self.register_variable(redactor, &name, &value);
+        }
     }
 
     /// Passes a variable to `redactor`, which guesses whether it is a secret. There is no guess if
-    /// the value is distinctive and occurs in the name of a dependency, process, stage or queue.
+    /// the value is distinctive and occurs in one of the system's names.
     fn register_variable(&self, redactor: &Redactor, name: &str, value: &str) {
-        // Saved results refer to these names, so a guess must not mask them.
-        let dependencies = self.dependencies.keys().map(DependencyName::as_str);
-        let mut names = dependencies
-            .chain(self.processes.keys().map(RoleName::as_str))
-            .chain(self.stages.keys().map(StageName::as_str))
-            .chain(self.queues().map(|(_, queue)| queue.as_str()));
-        let is_queue = |dependency: &Dependency| dependency.config.find_queue(value).is_some();
-        let is_name =
-            names.any(|own| own.contains(value)) || self.dependencies.values().any(is_queue);
-        if is_name && is_distinctive(value) {
+        if is_distinctive(value) && self.has_name_with(value) {
             redactor.observe_variable(name, value);
         } else {
             redactor.guess_variable(name, value);
         }
+    }
+
+    /// Returns whether `value` occurs in the name of the system, its directory, or a dependency,
+    /// process, stage or queue. Saved results refer to these names, so a guess must not mask them.
+    fn has_name_with(&self, value: &str) -> bool {
+        let root = std::path::absolute(Path::new(".").join(&self.root)).unwrap_or_default();
+        let dependencies = self.dependencies.keys().map(DependencyName::as_str);
+        let mut names = dependencies
+            .chain(self.processes.keys().map(RoleName::as_str))
+            .chain(self.stages.keys().map(StageName::as_str))
+            .chain(self.queues().map(|(_, queue)| queue.as_str()))
+            .chain([self.name.as_str()])
+            .chain(root.to_str());
+        let is_queue = |dependency: &Dependency| dependency.config.find_queue(value).is_some();
+        names.any(|own| own.contains(value)) || self.dependencies.values().any(is_queue)
     }
 
     /// Returns the value of `${root}`, which is the manifest's directory. If that path is relative,

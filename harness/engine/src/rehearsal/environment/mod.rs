@@ -159,8 +159,10 @@ impl Environment {
             let version = engine.insert(Engine::connect(&registry).await?).version();
             versions.insert("container engine".to_owned(), version.await?);
         }
-        if !options.built {
+        if !options.built && !manifest.build.is_empty() {
             build(&manifest, &toolchain, &logs, &registry, &report).await?;
+            // The build may have written an env file.
+            manifest.register_secrets(redactor());
         }
         let encryption = Encryption::open(&manifest, &registry).await?;
         let context = RunResources {
