@@ -22,6 +22,15 @@ pub fn required_variables(text: &str) -> Vec<&str> {
     names.filter(|name| name_end(name) == name.len()).collect()
 }
 
+/// Returns the names that follow `$` or `${` in `text`.
+pub fn referenced_variables(text: &str) -> impl Iterator<Item = &str> {
+    let references = text
+        .split('$')
+        .skip(1)
+        .map(|rest| rest.trim_start_matches('{'));
+    references.map(|rest| &rest[..name_end(rest)])
+}
+
 /// Replaces the variables in `text` with their values.
 ///
 /// # Errors

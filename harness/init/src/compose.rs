@@ -1,10 +1,11 @@
 //! Reads the parts of Docker Compose files that a manifest needs.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use indexmap::{IndexMap, IndexSet};
-use rehearsal_core::env_file::{Variables, parse_env_file, substitute};
+use rehearsal_core::env_file::{Variables, parse_env_file, referenced_variables, substitute};
 use serde_json::Value;
 
 use super::InitError;
@@ -33,6 +34,8 @@ pub(super) struct Compose {
     pub(super) notes: IndexSet<String>,
     /// The env files that were read.
     pub(super) env_files: IndexSet<PathBuf>,
+    /// The names of the variables that the Compose files refer to.
+    pub(super) substituted: BTreeSet<String>,
     variables: Variables,
 }
 
@@ -144,7 +147,7 @@ impl Compose {
         Ok(())
     }
 
-    fn load(&self, path: &Path, depth: usize) -> Result<Value, InitError> {
+    fn load(&mut self, path: &Path, depth: usize) -> Result<Value, InitError> {
         let error =
             |reason: String, help| InitError::new(format!("{}: {reason}", path.display()), help);
         if depth > MAX_DEPTH {
@@ -157,6 +160,8 @@ impl Compose {
             let help = "check the path in `--from`, `include` or `extends`";
             error(format!("cannot read the file: {cause}"), help)
         })?;
+        self.substituted
+            .extend(referenced_variables(&text).map(str::to_owned));
         let options = serde_yaml::options! {
             with_snippet: false,
             strict_booleans: true,

@@ -161,7 +161,10 @@ pub(super) fn add_prepare(draft: &mut Draft, options: &Options) -> Result<(), In
 }
 
 /// Returns the variables of `--env-file` and `--env`, as templates.
-pub(super) fn environment(options: &Options) -> Result<Environment, InitError> {
+pub(super) fn environment(
+    options: &Options,
+    env: &BTreeMap<String, String>,
+) -> Result<Environment, InitError> {
     let mut environment = Environment::new();
     for file in &options.env_file {
         let text = rehearsal_core::text::read(file).map_err(|error| {
@@ -180,7 +183,7 @@ pub(super) fn environment(options: &Options) -> Result<Environment, InitError> {
                 "pass that variable as `--env 'NAME=${scratch}/path'`",
             ));
         }
-        let variables = parse_env_file(&text, &BTreeMap::new()).into_iter();
+        let variables = parse_env_file(&text, env).into_iter();
         environment.extend(variables.map(|(name, value)| (name, literal(&value))));
     }
     for pair in &options.env {

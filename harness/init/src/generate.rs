@@ -1,7 +1,7 @@
 //! Generates an initial manifest from a Compose file, command-line options, or both. Anything that
 //! cannot be worked out becomes a `TODO` comment in the manifest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
@@ -92,7 +92,8 @@ pub fn generate(
             )
         })?);
     }
-    let mut env_files = options.env_file.clone();
+    let mut env_files = Vec::new();
+    let mut substituted = BTreeSet::new();
     if files.is_empty() {
         draft.name = compose::directory_name(root);
     } else {
@@ -100,12 +101,14 @@ pub fn generate(
         let compose = compose::Compose::read(&files, env)?;
         services::convert(&compose, root, env, &mut draft);
         env_files.extend(compose.env_files);
+        substituted = compose.substituted;
     }
+    env_files.extend(options.env_file.clone());
     if let Some(name) = &options.name {
         draft.name.clone_from(name);
     }
     flags::add_dependencies(&mut draft, options)?;
-    flags::add_processes(&mut draft, options, &flags::environment(options)?)?;
+    flags::add_processes(&mut draft, options, &flags::environment(options, env)?)?;
     library::assign(&mut draft, options.uses.as_deref())?;
     flags::add_prepare(&mut draft, options)?;
     match &options.submit_command {
@@ -113,6 +116,11 @@ pub fn generate(
         None => submit::add(&mut draft, options.submit.as_deref(), &options.header)?,
     }
     draft.mark_gaps();
-    secrets::replace(&mut draft, root, &env_files, env);
+    let sources = secrets::Sources {
+        files: &env_files,
+        substituted: &substituted,
+        env,
+    };
+    secrets::replace(&mut draft, root, &sources);
     Ok(draft)
 }

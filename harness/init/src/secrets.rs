@@ -1,9 +1,11 @@
 //! Keeps secrets out of a new manifest, which its author will commit.
 //!
-//! Compose can put a variable anywhere, so this looks for the values in the finished draft, and
-//! replaces each with a placeholder that names its source.
+//! No rule recognizes every secret, so a variable from an env file always becomes a placeholder that
+//! names its source. Compose can put a variable anywhere, so this looks for the values in the finished
+//! draft.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -61,10 +63,20 @@ fn has_long_secret(name: &str, value: &str) -> bool {
     redactor.text(&text) != text || is_secret_name(name) && is_distinctive(value)
 }
 
-fn secrets_in(variables: &Variables, file: Option<&str>) -> Vec<Secret> {
+/// Returns the variables that must not appear in any text: those that look like secrets, and those
+/// that Compose has `substituted`.
+fn secrets_in(
+    variables: &Variables,
+    file: Option<&str>,
+    substituted: &BTreeSet<String>,
+) -> Vec<Secret> {
     let is_secret = |name: &str, value: &str| {
         let has_password = Redactor::default().text(value) != value;
-        !value.is_empty() && (is_secret_name(name) || has_password || has_long_secret(name, value))
+        !value.is_empty()
+            && (substituted.contains(name)
+                || is_secret_name(name)
+                || has_password
+                || has_long_secret(name, value))
     };
     variables
         .iter()
@@ -102,18 +114,34 @@ fn read(file: &Path, env: &Variables) -> Variables {
     parse_env_file(&rehearsal_core::text::read(file).unwrap_or_default(), env)
 }
 
-/// Replaces the secrets in the commands of `draft`. Those that neither `files` nor `env` have are moved
-/// to [`Draft::secrets`].
-pub(super) fn replace(draft: &mut Draft, root: &Path, files: &[PathBuf], env: &Variables) {
+/// The places that the variables of a draft come from.
+pub(super) struct Sources<'a> {
+    pub(super) files: &'a [PathBuf],
+    /// The names that the Compose files refer to.
+    pub(super) substituted: &'a BTreeSet<String>,
+    /// The user's own environment.
+    pub(super) env: &'a Variables,
+}
+
+/// Replaces the secrets and the values of env files in the commands of `draft`. Secrets that none of
+/// the `sources` has are moved to [`Draft::secrets`].
+pub(super) fn replace(draft: &mut Draft, root: &Path, sources: &Sources<'_>) {
+    let env = sources.env;
     let mut secrets = Vec::new();
-    for file in files {
+    let mut in_files = Vec::new();
+    for file in sources.files {
         let path = relative(root, file);
-        secrets.extend(secrets_in(
-            &read(file, env),
-            Some(path.trim_start_matches("./")),
-        ));
+        let path = Some(path.trim_start_matches("./"));
+        let mut variables = read(file, env);
+        variables.retain(|_, value| required_variables(value).is_empty());
+        secrets.extend(secrets_in(&variables, path, sources.substituted));
+        in_files.extend(
+            variables
+                .iter()
+                .map(|(name, value)| Secret::new(name, value, path)),
+        );
     }
-    secrets.extend(secrets_in(env, None));
+    secrets.extend(secrets_in(env, None, &BTreeSet::new()));
     let mut saved = read(&root.join(OWN_FILE), env);
     let mut commands: Vec<_> = draft
         .prepare
@@ -127,6 +155,18 @@ pub(super) fn replace(draft: &mut Draft, root: &Path, files: &[PathBuf], env: &V
         .iter_mut()
         .flat_map(|command| &mut command.environment)
     {
+        // A later file overrides an earlier one.
+        let mut equal = in_files
+            .iter()
+            .rev()
+            .filter(|other| other.value == *template);
+        let own = equal.clone().find(|other| other.name == *name);
+        let is_substituted =
+            |other: &&Secret| !other.value.is_empty() && sources.substituted.contains(&other.name);
+        if let Some(source) = own.or_else(|| equal.find(is_substituted)) {
+            template.clone_from(&source.placeholder);
+            continue;
+        }
         // Replace the known secrets first. A secret that is still in the value after that has no
         // other source, so the whole value moves to `OWN_FILE`.
         *template = refer(&format!("{name}="), template, &secrets);
@@ -187,7 +227,7 @@ mod tests {
             "DB_PASSWORD=shop\nA_KEY='Ab$cdef'\nHOST=Server1",
             &Variables::new(),
         );
-        let secrets = secrets_in(&variables, Some("f"));
+        let secrets = secrets_in(&variables, Some("f"), &BTreeSet::new());
         for (prefix, template, expected) in [
             ("PGPASSWORD=", "shop", "${env.DB_PASSWORD@f}"),
             ("PGUSER=", "shop", "shop"),

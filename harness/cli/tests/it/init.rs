@@ -139,7 +139,7 @@ services:
             "command: [tini, shop, create]",
             "inputs: []",
             "DB_PASSWORD: none",
-            "QUEUE_DRIVER: redis",
+            r#"QUEUE_DRIVER: "${env.QUEUE_DRIVER@app.env.example}""#,
             "FLAG: \"on\"",
             "submit: { process: web,",
         ],
@@ -237,10 +237,35 @@ fn commands_get_only_the_given_variables_and_a_cache() {
         "--submit-command=sh enqueue ${message.key}",
     ];
     let parts = [
-        "&env1\n      SALT: \"a$$b\"\n      EMAIL_HOST: localhost\n    inputs: []",
+        "&env1\n      SALT: \"${env.SALT@.env}\"\n      EMAIL_HOST: localhost\n    inputs: []",
         "\"${message.key}\"]\n    environment: *env1",
     ];
     assert_contains(&complete(&files, &arguments), &parts);
+}
+
+#[test]
+fn no_value_of_an_env_file_is_copied() {
+    let compose = "services:
+  worker:
+    image: shop
+    entrypoint: work --partner ${PARTNER}
+    env_file: app.env
+    environment: { RENAMED: '${SHORT}', JOINED: 'a/${PARTNER}/b', OWN: value }";
+    let files = [
+        ("compose.yaml", compose),
+        (".env", "PARTNER=Hidden1\nSHORT=hidden\nUNUSED=value"),
+        ("app.env", "LEVEL=hidden\nCACHE=${PATH}/Hidden2"),
+        ("more.env", "LEVEL=hiddentoo\nTOOLS=${PATH}/Hidden3"),
+    ];
+    let arguments = ["--no-record", "--queue=redis:jobs", "--env-file=more.env"];
+    let manifest = init(&files, &arguments).manifest;
+    assert!(!manifest.to_lowercase().contains("hidden"), "{manifest}");
+    let parts = [
+        "${env.LEVEL@more.env}",
+        "a/${env.PARTNER@.env}/b",
+        "OWN: value",
+    ];
+    assert_contains(&manifest, &parts);
 }
 
 #[test]
