@@ -28,7 +28,7 @@ use ring::hmac;
 
 use crate::members::{closing_quote, opening_quote, secret_members, unescape, unquoted_length};
 use crate::secret::{
-    MASK, MIN_BARE_LEN, is_distinctive, is_secret_name, is_token, names_secret_url,
+    MASK, MIN_BARE_LEN, is_distinctive, is_opaque, is_secret_name, is_token, names_secret_url,
     secret_parameters, url_parts,
 };
 
@@ -93,6 +93,11 @@ pub fn redactor() -> &'static Redactor {
 /// Masks secrets in `text` and escapes it for a terminal.
 pub fn printable(text: &str) -> String {
     crate::escape::terminal(&redactor().text(text)).into_owned()
+}
+
+/// Returns whether a segment of a URL's path may grant access, so that no file should have it.
+pub fn may_be_secret(segment: &str) -> bool {
+    is_opaque(segment) || redactor().text(segment) != segment
 }
 
 /// The place that a sensitive value comes from.

@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_core::redact::may_be_secret;
 use rehearsal_manifest::sample::{self, SEPARATOR, Sample};
 
 use crate::error::HarvestError;
@@ -115,7 +116,9 @@ fn prefix_of(sample: &Sample) -> String {
         let path = request.path.split('?').next().unwrap_or_default();
         let words = path
             .split('/')
-            .filter(|segment| !segment.contains(|c: char| c.is_ascii_digit()));
+            .filter(|segment| !segment.contains(|c: char| c.is_ascii_digit()))
+            // The name appears in reports and in accepted findings.
+            .filter(|segment| !may_be_secret(segment));
         request.method.clone() + &words.collect::<Vec<_>>().join("/")
     });
     let source = if route.is_some() { "request" } else { "" };
@@ -172,5 +175,21 @@ mod tests {
         let store = harvest(root.path(), &["../a/b"]);
         let file = store.directory().join("a-b#1.json");
         assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o077, 0);
+    }
+
+    #[test]
+    fn the_name_of_a_request_has_no_token() {
+        let request = sample::Request {
+            process: "web".to_owned(),
+            method: "POST".to_owned(),
+            path: "/reset/xKqPzRtWvBnM/7/confirm?key=a".to_owned(),
+            headers: [].into(),
+            body: sample::Content(Vec::new()),
+        };
+        let sample = Sample {
+            request: Some(request),
+            ..Sample::default()
+        };
+        assert_eq!(prefix_of(&sample), "POST-reset-confirm#request");
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::path::without_ids;
-use rehearsal_core::redact::redactor;
+use rehearsal_core::redact::may_be_secret;
 use rehearsal_core::url::{decode, match_path};
 use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_manifest::{Manifest, Provide};
@@ -66,7 +66,8 @@ fn pattern(run: &ObservedRun, path: &str) -> String {
         match run.known_ids.get(&text) {
             Some(message) if text == message.as_str() => "{message}".to_owned(),
             Some(_) => "{job}".to_owned(),
-            None => without_ids(&redactor().text(segment), []).replace("{}", "*"),
+            None if may_be_secret(&text) => "*".to_owned(),
+            None => without_ids(segment, []).replace("{}", "*"),
         }
     });
     segments.collect::<Vec<_>>().join("/")
@@ -103,4 +104,17 @@ fn idempotency_header(request: &HttpRequest) -> Option<String> {
 
 fn request_yaml(method: &str, path: &str) -> String {
     yaml_string(&format!("{method} {path}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_route_has_no_token() {
+        rehearsal_core::redact::redactor().guess_variable("CHAT_TOKEN", "knownlowercase");
+        let path = "/v1/hooks/xKqPzRtWvBnM/knownlowercase/bot12:ab/chat.postMessage";
+        let route = pattern(&ObservedRun::default(), path);
+        assert_eq!(route, "/v1/hooks/*/*/*/chat.postMessage");
+    }
 }
