@@ -128,7 +128,6 @@ impl Launch {
         if let Some(Account { user, group }) = self.account {
             kernel::change_account(user, group)?;
         }
-        reset_inherited_state()?;
         if let Some(marker) = self.marker {
             marker.apply();
         }
@@ -147,6 +146,9 @@ impl Launch {
         if self.isolation == Isolation::Group && getppid() != harness {
             return Err(Errno::ESRCH);
         }
+        // Any call that the seccomp filter stops, such as `sigaction`, must come after this point. The
+        // child has a copy of the filter's listener, so it would wait forever for a dead harness.
+        reset_inherited_state()?;
         SigSet::empty().thread_set_mask()
     }
 }
