@@ -12,6 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::Sample;
+use rehearsal_process::{Registry, add_to_run};
 use rehearsal_run::Interrupt;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -43,7 +44,8 @@ pub struct TestRun {
     pub problems: BTreeSet<String>,
 }
 
-/// Runs `command`, which is not empty, and adds the samples of its passing tests to `store`.
+/// Runs `command`, which is not empty, and adds the samples of its passing tests to `store`. The
+/// command and its descendants do not outlive the run of `registry`.
 ///
 /// # Errors
 /// If the manifest's library has no adapter, or the command does not start.
@@ -51,12 +53,11 @@ pub async fn run_tests(
     manifest: &Manifest,
     command: &[OsString],
     store: &mut Store,
+    registry: &Registry,
     interrupt: &Interrupt,
 ) -> Result<TestRun, HarvestError> {
     let mut settings = settings(manifest).ok_or(HarvestError::NoAdapter)?;
-    let workspace =
-        tempfile::tempdir_in(store.directory()).map_err(HarvestError::at(store.directory()))?;
-    let directory = workspace.path();
+    let directory = &*registry.directory().join("harvest");
     install(directory).map_err(HarvestError::at(directory))?;
     settings["directory"] = directory.to_string_lossy().into();
     settings["limit"] = store.limit().into();
@@ -73,6 +74,7 @@ pub async fn run_tests(
                 ",",
             ),
         );
+    add_to_run(suite.as_std_mut(), registry.run());
     let status = run(suite, interrupt)
         .await
         .map_err(|reason| HarvestError::Command {
@@ -112,7 +114,7 @@ fn settings(manifest: &Manifest) -> Option<Value> {
 }
 
 fn install(directory: &Path) -> io::Result<()> {
-    fs::create_dir(directory.join("rehearse_harvest"))?;
+    fs::create_dir_all(directory.join("rehearse_harvest"))?;
     ADAPTERS
         .iter()
         .try_for_each(|(name, text)| fs::write(directory.join(name), text))

@@ -56,24 +56,22 @@ impl Application {
         Suite::new(manifest, self.machine.clone())
     }
 
-    /// Registers a run for `rehearse serve`, so that the processes that it starts can be cleaned
-    /// up. Returns the run's guard, and the locations in which to look for PostgreSQL.
+    /// Registers a run that has no environment, so that the processes that it starts can be cleaned
+    /// up.
+    pub(super) fn begin_run(&self) -> Result<RunGuard, RunError> {
+        RunGuard::begin(RunOptions {
+            run: new_run_id(),
+            state_root: self.machine.state_root.clone(),
+            environment: self.machine.variables.clone(),
+            watchdog: self.machine.watchdog(),
+        })
+    }
+
+    /// Registers a run for `rehearse serve`. Returns the run's guard, and the locations in which to
+    /// look for PostgreSQL.
     pub(super) fn begin_serving(&self) -> Result<(RunGuard, Search), RunError> {
-        let Machine {
-            variables: env_vars,
-            state_root,
-            ..
-        } = self.machine.clone();
-        let search = Search::from_variables(&env_vars);
-        let watchdog = self.machine.watchdog();
-        let run = new_run_id();
-        let guard = RunGuard::begin(RunOptions {
-            run,
-            state_root,
-            environment: env_vars,
-            watchdog,
-        })?;
-        Ok((guard, search))
+        let search = Search::from_variables(&self.machine.variables);
+        Ok((self.begin_run()?, search))
     }
 
     /// Removes the processes, containers and files that earlier runs left behind. Calls `print` for

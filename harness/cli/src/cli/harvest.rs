@@ -77,7 +77,13 @@ pub(super) fn harvest(
     // A run without faults makes no random choice, so any seed will do.
     let run = Arc::new(arguments.system.new_run(&manifest.name, 1));
     if !arguments.command.is_empty() {
-        from_tests(&manifest, &arguments.command, &mut store, console)?;
+        from_tests(
+            application,
+            &manifest,
+            &arguments.command,
+            &mut store,
+            console,
+        )?;
     } else if !arguments.replay {
         from_requests(
             application,
@@ -121,13 +127,21 @@ pub(super) fn harvest(
 }
 
 fn from_tests(
+    application: &Application,
     manifest: &Manifest,
     command: &[OsString],
     store: &mut Store,
     console: &mut Console,
 ) -> Result<(), CommandError> {
-    let tests =
-        block_on(run_tests(manifest, command, store, &console.interrupt)).map_err(failed)??;
+    let guard = application.begin_run().map_err(failed)?;
+    let tests = run_tests(
+        manifest,
+        command,
+        store,
+        guard.registry(),
+        &console.interrupt,
+    );
+    let tests = block_on(tests).map_err(failed)??;
     if console.interrupt.is_raised() {
         return Err(interrupted());
     }

@@ -18,9 +18,9 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::PathBuf;
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 
 use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -28,12 +28,13 @@ use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal};
 use nix::unistd::{
     Gid, Pid, Uid, chdir, dup2_stderr, dup2_stdin, dup2_stdout, getppid, setpgid, setsid,
 };
+use rehearsal_core::ids::RunId;
 use rustix::process::{WaitOptions, waitpid};
 
 use super::marker::Marker;
 use crate::ExitOutcome;
 use crate::kernel;
-use crate::variables::Variables;
+use crate::variables::{RUN_ID_VARIABLE, Variables};
 
 /// The search path if `PATH` is not set, as in execvp(3).
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
@@ -151,6 +152,19 @@ impl Launch {
         reset_inherited_state()?;
         SigSet::empty().thread_set_mask()
     }
+}
+
+/// Tags `command` as a process of `run`, so that it and its descendants are killed when the run ends
+/// or the harness dies. Unlike a [`Child`](super::Child), it keeps the terminal and the environment.
+pub fn add_to_run(command: &mut Command, run: &RunId) {
+    let marker = Marker::next(run);
+    command.env(RUN_ID_VARIABLE, run.as_str());
+    let tag = move || {
+        marker.apply();
+        Ok(())
+    };
+    // SAFETY: `Marker::apply` only makes system calls.
+    unsafe { command.pre_exec(tag) };
 }
 
 /// Waits for a child to exit. Its PID can be reused afterward.
