@@ -5,6 +5,7 @@
 //! code. This crate has those mechanisms. It knows nothing about Gherkin or crash points.
 
 pub mod accepted;
+mod directory;
 mod exit;
 pub mod finding;
 mod hints;
@@ -14,6 +15,7 @@ pub mod scheduler;
 pub mod shards;
 mod spare_cpu;
 
+pub use directory::RunDirectory;
 pub use exit::Exit;
 pub use hints::{command_line, explain_hints, quote};
 pub use interrupt::Interrupt;

@@ -33,7 +33,7 @@ use super::console::columns;
 use super::merge::MergedShards;
 use super::options::{AcceptArguments, AcceptedFiles, SystemArguments};
 use super::output::{
-    KeepArgument, ReportArgument, check_for_exploration, check_writable, route, write_reports,
+    KeepArgument, ReportArgument, check_for_exploration, create_run_directory, route, write_reports,
 };
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
 
@@ -99,6 +99,7 @@ pub(super) fn explore(
     scope.check_gate(&arguments.gate)?;
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
+    let _directory = create_run_directory(&info)?;
     // `done` has the results of the run that `--resume` continues, if any.
     let done = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
     // The *live line* is the status bar. A report without a path goes to the terminal, and the bar
@@ -179,7 +180,6 @@ fn start(
     earlier: Option<&Path>,
     system: &SystemArguments,
 ) -> Result<Outcomes, CommandError> {
-    check_writable(&system.reports())?;
     let mut shard =
         ShardFile::new(Command::Explore, name, request.shard).with_sources(&system.manifest.path());
     if let Some(run) = earlier {
@@ -449,6 +449,7 @@ pub(super) fn merge(
     let scope = ScopeArguments::read(runs[0])?;
     scope.check_gate(gate)?;
     let info = system.new_run(shards.system(), scope.seed);
+    let _directory = create_run_directory(&info)?;
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
     let faults = scope.fault_kinds()?;
     let processes = scope.processes();

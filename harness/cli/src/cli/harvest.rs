@@ -76,6 +76,7 @@ pub(super) fn harvest(
     let mut store = Store::open(&manifest.root, arguments.per_job.get())?;
     // A run without faults makes no random choice, so any seed will do.
     let run = Arc::new(arguments.system.new_run(&manifest.name, 1));
+    let _directory = super::output::create_run_directory(&run)?;
     if !arguments.command.is_empty() {
         from_tests(
             application,

@@ -128,6 +128,7 @@ fn merge_runs(
     let gate = gate.open::<KnownFailures>(&system.manifest)?;
     let seed = recorded.first().map_or(0, |shard| shard.run.seed);
     let run = system.new_run(shards.system(), seed);
+    let _directory = super::output::create_run_directory(&run)?;
     let results = || recorded.iter().map(|shard| &shard.result);
     let verdicts = problems.iter().map(|problem| problem.verdict);
     let mut result = RunResult {

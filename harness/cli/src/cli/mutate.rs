@@ -204,6 +204,7 @@ pub(super) fn mutate(
         library.map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
     let mut request = build_request(arguments);
+    let _directory = super::output::create_run_directory(&info)?;
     let mut journal = start_journal(arguments, &info, &scenarios)?;
     request.done = journal.done().to_vec();
     console.print(&format!(

@@ -1,16 +1,15 @@
 //! The report options and report files that `run`, `explore` and `merge` share.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
+use rehearsal_gherkin::RunInfo;
 use rehearsal_gherkin::report::{
     RecordedResults, ReportKind, ReportOptions, ReportRequest, Reports, RerunCommand, Stream,
     describe_errors,
 };
-use rehearsal_run::{Exit, Keep};
+use rehearsal_run::{Exit, Keep, RunDirectory};
 
 use super::options::SystemArguments;
 use super::{CommandError, Console};
@@ -94,18 +93,10 @@ fn check_report_paths(
     Ok(())
 }
 
-/// Checks that the reports directory is writable, so that a long run does not fail at the very end.
-pub(super) fn check_writable(reports: &Path) -> Result<(), CommandError> {
-    // Whatever the umask is, no other user may replace a run's directory.
-    let created = DirBuilder::new()
-        .recursive(true)
-        .mode(0o755)
-        .create(reports);
-    let result = created.and_then(|()| {
-        let mut probe = tempfile::tempfile_in(reports)?;
-        std::io::Write::write_all(&mut probe, b"write test")
-    });
-    result.map_err(|error| {
+/// Creates the directory of `run`. Call this first, so that a long run does not fail at the very end.
+pub(super) fn create_run_directory(run: &RunInfo) -> Result<RunDirectory, CommandError> {
+    let reports = run.directory.parent().unwrap_or(&run.directory);
+    RunDirectory::create(&run.directory).map_err(|error| {
         CommandError::harness_error(miette::miette!(
             help = "check the permissions and free space, or choose another directory with `--reports DIR`",
             "cannot write to the reports directory `{}`: {error}",

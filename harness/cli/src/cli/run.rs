@@ -18,7 +18,7 @@ use rehearsal_run::shards::{ShardFile, copy_files};
 
 use super::known_failures::{Gated, conclude};
 use super::options::{AcceptArguments, SystemArguments};
-use super::output::{KeepArgument, ReportArgument, check_writable, report_errors, route};
+use super::output::{KeepArgument, ReportArgument, create_run_directory, report_errors, route};
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
 use super::{Application, CommandError, Console, REPORTS, list};
 
@@ -126,7 +126,7 @@ pub(super) fn run(
         fail_fast: arguments.fail_fast,
         ..RunOptions::new(arguments.jobs, project.limits())
     };
-    check_writable(&reports_directory)?;
+    let _directory = create_run_directory(&run)?;
     if let Some(earlier) = &arguments.resume {
         let earlier = arguments.system.run_directory(earlier);
         shard = shard.resuming(&earlier).map_err(CommandError::invalid)?;

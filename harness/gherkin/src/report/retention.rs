@@ -8,12 +8,11 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use rehearsal_run::shards::ShardFile;
-use rehearsal_run::{Exit, Keep};
+use rehearsal_run::{Exit, Keep, RunDirectory};
 use serde::Deserialize;
 
 use super::{Report, ReportError};
@@ -21,9 +20,6 @@ use crate::{RunEvent, ScenarioOutcome};
 
 /// The default of `--keep-runs`. It is enough to compare a few attempts at a fix.
 pub const DEFAULT_KEPT_RUNS: NonZeroUsize = NonZeroUsize::new(10).unwrap();
-
-/// A run whose summary has not been updated for this long is assumed to have crashed.
-const STALE_AFTER: Duration = Duration::from_hours(24);
 
 /// Deletes the unneeded files of each scenario that passes, and deletes old runs when the current
 /// run ends.
@@ -126,7 +122,7 @@ struct RunStatus {
 fn remove_old(reports: &Path, limit: NonZeroUsize) -> io::Result<()> {
     let mut runs: Vec<PathBuf> = fs::read_dir(reports)?
         .filter_map(|entry| Some(entry.ok()?.path()))
-        .filter(|path| !path.is_symlink() && is_run(path))
+        .filter(|path| !path.is_symlink() && RunDirectory::has_run_name(path))
         .collect();
     runs.sort();
     let mut counts: BTreeMap<Option<Exit>, usize> = BTreeMap::new();
@@ -138,37 +134,20 @@ fn remove_old(reports: &Path, limit: NonZeroUsize) -> io::Result<()> {
         else {
             continue;
         };
-        if status.state == "running" && !is_stale(&summary) || ShardFile::awaits_merge(run) {
+        // The summary alone cannot tell. A killed run stays "running", and a run that has ended may
+        // still be writing its reports.
+        let is_running = status.state == "running";
+        let is_in_use = RunDirectory::is_in_use(run).unwrap_or(is_running);
+        if is_in_use && is_running || ShardFile::awaits_merge(run) {
             continue;
         }
         let count = counts.entry(status.exit).or_default();
         *count += 1;
-        if *count > limit.get() {
+        if *count > limit.get() && !is_in_use {
             ignore_missing(fs::remove_dir_all(run))?;
         }
     }
     Ok(())
-}
-
-/// Returns whether `path` has a summary, and a name such as `20250131-142500-a1b2c3`. The name
-/// starts with the date and the time, so sorting by name puts the oldest run first.
-fn is_run(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let parts: Vec<&str> = name.split('-').collect();
-    let consists_of = |part: &str, length: usize, digit: fn(&char) -> bool| {
-        part.len() == length && part.chars().all(|c| digit(&c))
-    };
-    matches!(parts[..], [day, time, suffix]
-        if consists_of(day, 8, char::is_ascii_digit)
-            && consists_of(time, 6, char::is_ascii_digit)
-            && consists_of(suffix, 6, char::is_ascii_hexdigit))
-        && path.join("summary.json").is_file()
-}
-
-fn is_stale(summary: &Path) -> bool {
-    let modified = fs::metadata(summary).and_then(|data| data.modified());
-    let age = modified.map(|at| SystemTime::now().duration_since(at).unwrap_or_default());
-    age.is_ok_and(|age| age > STALE_AFTER)
 }
 
 /// Points the `latest` symlink at a run. Does nothing if `latest` is a regular file or directory.
@@ -250,6 +229,22 @@ mod tests {
         for path in [failed, running, explored, notes] {
             assert!(path.exists(), "{}", path.display());
         }
+    }
+
+    #[test]
+    fn keeps_a_run_that_is_in_use_whatever_its_summary_says() {
+        let reports = tempfile::tempdir().unwrap();
+        let running = run(reports.path(), 1, "running", "null");
+        let ending = run(reports.path(), 2, "ended", "\"passed\"");
+        let killed = run(reports.path(), 3, "running", "null");
+        run(reports.path(), 4, "running", "null");
+        run(reports.path(), 5, "ended", "\"passed\"");
+        let _guards = [&running, &ending].map(|path| RunDirectory::create(path).unwrap());
+        remove_old(reports.path(), NonZeroUsize::MIN).unwrap();
+        assert_eq!(
+            [running, ending, killed].map(|path| path.exists()),
+            [true, true, false]
+        );
     }
 
     #[test]

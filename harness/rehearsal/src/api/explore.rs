@@ -206,7 +206,7 @@ impl Exploration {
         };
         let started = Instant::now();
         let is_complete = false;
-        let run = test_target::new_run(target, suite.system(), is_complete);
+        let (run, _directory) = test_target::new_run(target, suite.system(), is_complete);
         let point = std::env::var(POINT_VARIABLE)
             .ok()
             .filter(|id| !id.is_empty());

@@ -20,7 +20,7 @@ use rehearsal_gherkin::{
     PathFilter, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
     TagExpression, new_run_id,
 };
-use rehearsal_run::{Exit, Interrupt, Keep};
+use rehearsal_run::{Exit, Interrupt, Keep, RunDirectory};
 
 use self::arguments::TestOptions;
 use self::progress::Progress;
@@ -206,7 +206,7 @@ fn try_run<P: Project>(
         let project = Arc::new(project().map_err(invalid)?);
         let plan = plan(&*project, &running, target.seed)?;
         let options = RunOptions::new(arguments.threads, project.limits());
-        let run = new_run(
+        let (run, _directory) = new_run(
             target,
             project.system(),
             others.is_empty() && ignored.is_empty(),
@@ -304,9 +304,15 @@ fn list(names: &[String], terse: bool, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn new_run(target: &Target, system: String, is_complete: bool) -> Arc<RunInfo> {
+/// Returns a new run and the guard of its directory. If that cannot be created, writing the first
+/// report fails too, with an error that has the path.
+pub(crate) fn new_run(
+    target: &Target,
+    system: String,
+    is_complete: bool,
+) -> (Arc<RunInfo>, Option<RunDirectory>) {
     let id = new_run_id();
-    Arc::new(RunInfo {
+    let run = Arc::new(RunInfo {
         directory: target.reports.join(id.as_str()),
         id,
         system,
@@ -315,7 +321,9 @@ pub(crate) fn new_run(target: &Target, system: String, is_complete: bool) -> Arc
         real_time: false,
         no_cache: false,
         driver: None,
-    })
+    });
+    let directory = RunDirectory::create(&run.directory).ok();
+    (run, directory)
 }
 
 pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOptions {

@@ -36,6 +36,7 @@ pub(super) fn record(
     };
     // A run without faults makes no random choice, so any seed will do.
     let info = system.new_run("", 1);
+    let _directory = crate::cli::output::create_run_directory(&info)?;
     let mut recording = Recording::new(path, &text);
     let completed = recording.complete(&info, |round, manifest, run| {
         let name = &manifest.name;
