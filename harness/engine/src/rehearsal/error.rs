@@ -52,8 +52,11 @@ pub enum RehearsalError {
     #[error("{error}\n{mismatch}")]
     Preset { error: Box<Self>, mismatch: String },
     /// Something failed after the harness had refused a connection, which is the likely cause.
-    #[error("{refusals}\n{error}")]
-    Refused { refusals: String, error: Box<Self> },
+    #[error("{}\n{error}", refusals.join("\n"))]
+    Refused {
+        refusals: Vec<String>,
+        error: Box<Self>,
+    },
     #[error("cannot read the scratch directory: {0}")]
     Scratch(std::io::Error),
     #[error("cannot start a thread to run the scenario: {0}")]
@@ -110,7 +113,7 @@ impl RehearsalError {
             return self;
         }
         Self::Refused {
-            refusals: refusals.join("\n"),
+            refusals: refusals.to_vec(),
             error: Box::new(self),
         }
     }

@@ -13,6 +13,8 @@ use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, MarkReason, ReasonId};
 use crate::model::point::TestCase;
 
+const REFUSAL: ReasonId = ReasonId::Diagnostic(FindingKind::RefusedConnection);
+
 /// The client gave up on submitting a message.
 pub(crate) struct Rejection {
     pub(crate) reason: String,
@@ -338,8 +340,12 @@ impl Assessment {
             self.reasons.rotate_right(1);
         }
         // A refusal explains everything that went wrong after it.
-        let refusal = ReasonId::Diagnostic(FindingKind::RefusedConnection);
-        self.reasons.sort_by_key(|reason| reason.id != refusal);
+        self.reasons.sort_by_key(|reason| reason.id != REFUSAL);
+    }
+
+    /// Returns whether the harness has refused a connection.
+    pub(crate) fn has_refusal(&self) -> bool {
+        self.reasons.iter().any(|reason| reason.id == REFUSAL)
     }
 }
 

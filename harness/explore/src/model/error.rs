@@ -30,6 +30,12 @@ pub enum ExploreError {
         reasons: Vec<String>,
         history: PathBuf,
     },
+    /// The harness refused a connection in a control run. `error` says how the runs ended, if they failed.
+    #[error("{}{}", refusals.join("\n"), error.as_ref().map(|error| format!("\n{error}")).unwrap_or_default())]
+    Refused {
+        refusals: Vec<String>,
+        error: Option<String>,
+    },
     /// The job of this kind of message fails in the fault-free runs.
     #[error("even without faults, the job of a `{kind}` message seems to fail: {}", .signs.join("\n"))]
     JobFails { kind: String, signs: Vec<String> },
@@ -111,7 +117,7 @@ impl ExploreError {
             | Self::UnknownIgnore { .. }
             | Self::UnknownProcess { .. }
             | Self::UnknownPoint(_) => Exit::Invalid,
-            Self::Rehearsal(_) | Self::Results(_) => Exit::HarnessError,
+            Self::Rehearsal(_) | Self::Results(_) | Self::Refused { .. } => Exit::HarnessError,
             // The cause may be a stub or the seed data, so these are not the system's failures.
             Self::JobFails { .. }
             | Self::NoEffect(_)

@@ -24,6 +24,7 @@ use crate::observe::serial::run_with_stacks;
 use crate::observe::sweepers;
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
+use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
 
@@ -54,8 +55,7 @@ impl Behavior {
         if !environment.manifest().messages.can_be_submitted() {
             return Err(RehearsalError::NoSubmit.into());
         }
-        let (context, baseline) =
-            find_baseline(environment, request, request.fork, interrupt, on_repeat)?;
+        let (context, baseline) = find_baseline(environment, request, interrupt, on_repeat)?;
         let mut behavior = Self {
             context,
             baseline,
@@ -259,6 +259,7 @@ pub(crate) fn new_context(
         housekeeping: Arc::default(),
         has_no_sweeper: false,
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
+        refused_connections: Refusals::default(),
     };
     (context, sender)
 }
@@ -267,15 +268,39 @@ pub(crate) fn new_context(
 fn find_baseline(
     environment: &Arc<Environment>,
     request: &Request,
-    may_fork: bool,
     interrupt: &Interrupt,
     on_repeat: &mut dyn FnMut(),
 ) -> Result<(Context, Baseline), ExploreError> {
-    let (context, sender) = new_context(environment, request, may_fork);
-    let loads = loads(&context);
+    let (mut context, sender) = new_context(environment, request, request.fork);
+    let mut baseline = run_baseline(&context, sender, interrupt)?;
+    let mut discarded = Refusals::default();
+    if baseline.is_err() && context.has_forked() {
+        on_repeat();
+        let may_fork = false;
+        let (fresh, sender) = new_context(environment, request, may_fork);
+        discarded = std::mem::replace(&mut context, fresh).refused_connections;
+        baseline = run_baseline(&context, sender, interrupt)?;
+    }
+    let mut refusals = context.refused_connections.fatal(&discarded);
+    // The error of a run starts with its own refusals.
+    let error = baseline.as_ref().err().map(ToString::to_string);
+    refusals.retain(|refusal| error.as_ref().is_none_or(|error| !error.contains(refusal)));
+    if refusals.is_empty() {
+        return Ok((context, baseline?));
+    }
+    Err(ExploreError::Refused { refusals, error })
+}
+
+/// Makes one attempt at the first controls. The outer error means that they did not run to their end.
+fn run_baseline(
+    context: &Context,
+    sender: watch::Sender<Arc<Routine>>,
+    interrupt: &Interrupt,
+) -> Result<Result<Baseline, ExploreError>, ExploreError> {
+    let loads = loads(context);
     if loads.is_empty() {
-        let names = request.job_names.join("`, `");
-        let kinds = environment.manifest().messages.kinds.keys();
+        let names = context.request.job_names.join("`, `");
+        let kinds = context.manifest().messages.kinds.keys();
         return Err(ExploreError::unknown_job(names, kinds));
     }
     let job_context = context.clone();
@@ -288,17 +313,8 @@ fn find_baseline(
             .await
         })
     };
-    match run_jobs(vec![job], interrupt)?
-        .remove(0)
-        .map_err(RehearsalError::Thread)?
-    {
-        Err(_) if context.has_forked() => {
-            on_repeat();
-            let may_fork = false;
-            find_baseline(environment, request, may_fork, interrupt, on_repeat)
-        }
-        baseline => Ok((context, baseline?)),
-    }
+    let baseline = run_jobs(vec![job], interrupt)?.remove(0);
+    Ok(baseline.map_err(RehearsalError::Thread)?)
 }
 
 /// Runs all `jobs` at once, and returns their results in order.

@@ -457,11 +457,15 @@ impl Tester {
             let result = match result {
                 // Forking may have caused the error. `Shortcut::Forked` gets it a rerun on fresh
                 // processes.
-                Err(error) if has_forked => {
+                Err(error) if has_forked && !matches!(error, RehearsalError::Refused { .. }) => {
                     return Ok((Outcome::error(test, &error), Shortcut::Forked));
                 }
                 result => result?,
             };
+            // Another run might not try that address again, and would then hide the refusal.
+            if result.assessment.has_refusal() {
+                return Ok((self.outcome(test, result), Shortcut::None));
+            }
             let reason = Retry::needed_by(&trial, test, &result);
             match reason.filter(|reason| may_retry && reason.is_allowed_after(attempt)) {
                 None => {

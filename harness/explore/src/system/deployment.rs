@@ -34,6 +34,7 @@ use crate::model::request::Request;
 use crate::model::routine::Routine;
 use crate::system::activity::{Activity, Calls};
 use crate::system::clock::{now, sleep, wall_time};
+use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
 
@@ -69,6 +70,7 @@ pub(crate) struct Context {
     /// Whether a wait may leap to its end once no work is pending. See [`crate::observe::sweepers`].
     pub(crate) has_no_sweeper: bool,
     pub(crate) starts: StartLimit,
+    pub(crate) refused_connections: Refusals,
 }
 
 impl Context {
@@ -148,8 +150,14 @@ impl Context {
         let directory = self.request.directory.join(name);
         // A run that is repeated replaces its files. Usually there are none.
         let _ = std::fs::remove_dir_all(&directory);
+        let rehearsal = Rehearsal::start(&self.environment, plan, &info, directory).await;
+        if let Err(RehearsalError::Refused { refusals, .. }) = &rehearsal {
+            self.refused_connections.add(refusals, load.is_sample());
+        }
         Ok(Deployment {
-            rehearsal: Rehearsal::start(&self.environment, plan, &info, directory).await?,
+            rehearsal: rehearsal?,
+            refused_connections: self.refused_connections.clone(),
+            is_sample: load.is_sample(),
             routine: self.routine.clone(),
             messages: plan.messages().count(),
             started,
@@ -179,6 +187,8 @@ pub(crate) fn message(number: u32) -> MessageName {
 /// A running rehearsal.
 pub(crate) struct Deployment {
     rehearsal: Rehearsal,
+    refused_connections: Refusals,
+    is_sample: bool,
     routine: SharedRoutine,
     messages: usize,
     started: Instant,
@@ -698,12 +708,14 @@ impl Deployment {
         let cited: Vec<u64> = cited.collect();
         // The result does not depend on the timeline, and the report says if it is missing.
         let _ = self.rehearsal.write_timeline(true, &cited);
+        let refusals = self.rehearsal.refusals();
+        self.refused_connections.add(&refusals, self.is_sample);
         Ended {
             check: self.rehearsal.check(),
             history: self.rehearsal.history().path().to_owned(),
             entries,
             calls,
-            refusals: self.rehearsal.refusals(),
+            refusals,
             network_warnings: self.rehearsal.network_warnings(),
         }
     }

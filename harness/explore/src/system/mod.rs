@@ -5,5 +5,6 @@ pub(crate) mod clock;
 pub(crate) mod deployment;
 pub(crate) mod inject;
 pub(crate) mod project_files;
+pub(crate) mod refusals;
 pub(crate) mod start_limit;
 pub(crate) mod timings;
