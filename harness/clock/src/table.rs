@@ -6,7 +6,7 @@
 )]
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -114,9 +114,11 @@ impl Table {
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         let mut options = File::options();
         options.read(true).write(true).create_new(true).mode(0o600);
-        let file = options.open(path)?;
+        let mut file = options.open(path)?;
         let size = size_of::<Layout>();
-        file.set_len(size as u64)?;
+        // A sparse file would get its blocks on first use. On a full disk, that raises SIGBUS in the
+        // harness or in a process of the system.
+        file.write_all(&vec![0; size])?;
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let file = file.as_raw_fd();
         // SAFETY: This creates a new mapping, so it affects no existing memory.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use rehearsal_engine::rehearsal::Environment;
+use rehearsal_engine::rehearsal::{Environment, RehearsalError};
 use rehearsal_run::Interrupt;
 
 use crate::judge::health::are_workers_idle;
@@ -78,7 +78,10 @@ pub fn explore(
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
     let files = ProjectFiles::list(&environment.manifest().root, &request.directory);
+    let watched = Arc::clone(environment);
+    let interrupt = &interrupt.or_when(move || watched.check_disks().is_err());
     let exploration = run(environment, request, done, interrupt, on_progress);
+    environment.check_disks().map_err(RehearsalError::from)?;
     // Such a file can also be the reason for an error.
     let added = files.added();
     if !added.is_empty() {
@@ -280,12 +283,18 @@ impl Run<'_> {
         }
         let deadline = request.until.map(|until| self.started + until);
         let on_progress = RefCell::new(&mut *self.on_progress);
+        let environment = &self.behavior.context.environment;
         let on_tick = || {
-            for suspicion in self.suspicions.try_iter() {
+            let suspicions = self.suspicions.try_iter();
+            for suspicion in suspicions.filter(|_| environment.check_disks().is_ok()) {
                 on_progress.borrow_mut()(Progress::Suspected(&suspicion));
             }
         };
         for (index, outcome) in self.tester.run_tests(pending, deadline, None, on_tick) {
+            // A full disk may have caused this outcome, so it is neither shown nor saved for `--resume`.
+            if environment.check_disks().is_err() {
+                continue;
+            }
             let outcome = outcome.unwrap_or_else(|error| Outcome::error(&tests[index], &error));
             self.log.append(&outcome)?;
             self.tested += 1;

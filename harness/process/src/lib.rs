@@ -27,6 +27,7 @@ pub mod container;
 pub mod container;
 mod data_base;
 mod descendant;
+mod disks;
 mod driver;
 mod drivers;
 mod exit;
@@ -55,6 +56,7 @@ pub use child::spawn::{Account, add_to_run};
 pub use child::{Child, ProcessSpec, ProcessState, SignalError, StartError};
 pub use data_base::{default_base, default_bases, library_bases};
 pub use descendant::{Descendant, DescendantError};
+pub use disks::{DiskFull, Disks};
 pub use driver::{
     ContainerSettings, Driver, DriverError, OpenFuture, Placement, PlacementError, Port,
 };

@@ -21,6 +21,7 @@ use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::{PrivateDir, PrivateDirError};
 use serde::{Deserialize, Serialize};
 
+use crate::disks::Disks;
 use crate::log_limit::LogLimiter;
 use crate::procfs::StartTime;
 use crate::variables::Variables;
@@ -86,6 +87,7 @@ struct RegistryInner {
     leftovers: Mutex<File>,
     certificates: Mutex<Option<PathBuf>>,
     log_limiter: LogLimiter,
+    disks: Disks,
 }
 
 impl Registry {
@@ -93,6 +95,7 @@ impl Registry {
         run: RunId,
         directory: PathBuf,
         environment: Variables,
+        disks: Disks,
     ) -> Result<Self, RegistryError> {
         let path = directory.join(LEFTOVERS_FILE);
         let open = OpenOptions::new().create(true).append(true).open(&path);
@@ -104,6 +107,7 @@ impl Registry {
             leftovers,
             certificates: Mutex::default(),
             log_limiter: LogLimiter::default(),
+            disks,
         })))
     }
 
@@ -148,6 +152,11 @@ impl Registry {
         &self.0.log_limiter
     }
 
+    /// Returns the disks that the run writes to.
+    pub fn disks(&self) -> &Disks {
+        &self.0.disks
+    }
+
     /// Returns the harness's full environment, including variables that processes do not inherit.
     pub fn environment(&self) -> &Variables {
         &self.0.environment
@@ -178,7 +187,12 @@ impl Registry {
             .leftovers
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        file.write_all(&line).map_err(failed)
+        let length = file.metadata().map_err(failed)?.len();
+        file.write_all(&line).map_err(|error| {
+            // A full disk can leave half a line, which would make the next one unreadable.
+            let _ = file.set_len(length);
+            failed(error)
+        })
     }
 
     /// Registers and creates the private directory `rehearse-<run>-<label>` in `parent`.
@@ -186,6 +200,9 @@ impl Registry {
     /// # Errors
     /// Fails if the directory already exists or cannot be created or registered.
     pub fn create_directory(&self, parent: &Path, label: &str) -> Result<PathBuf, RegistryError> {
+        if !parent.starts_with(self.directory()) {
+            self.disks().watch(parent);
+        }
         let path = parent.join(format!("rehearse-{}-{label}", self.0.run));
         self.register(&Leftover::Directory { path: path.clone() })?;
         let created = fs::DirBuilder::new().mode(0o700).create(&path);

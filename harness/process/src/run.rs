@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::{PrivateDir, PrivateDirError};
 
+use crate::disks::Disks;
 use crate::procfs::{self, StartTime};
 use crate::registry::{HARNESS_FILE, HarnessIdentity, Registry, RegistryError};
 use crate::sweep::{self, SweptRun};
@@ -29,6 +30,8 @@ pub struct RunOptions {
     pub environment: Variables,
     /// The command that starts the watchdog.
     pub watchdog: WatchdogCommand,
+    /// Gets the disk of each directory that the run creates.
+    pub disks: Disks,
 }
 
 /// An error from starting a run.
@@ -98,6 +101,7 @@ impl RunGuard {
             state_root,
             environment,
             watchdog,
+            disks,
         } = options;
         if !cfg!(target_os = "linux") {
             return Err(RunError::NotLinux);
@@ -119,6 +123,7 @@ impl RunGuard {
             },
         };
         PrivateDir::create(&state_root)?;
+        disks.watch(&state_root);
         // Hold `root_lock` until the `harness` file is locked. Otherwise a sweep could mistake this
         // run for a dead one.
         let root_lock = sweep::lock_root(&state_root).map_err(failed)?;
@@ -126,12 +131,10 @@ impl RunGuard {
         created.map_err(failed)?;
         let harness = record_harness(&directory).map_err(failed)?;
         drop(root_lock);
-        let registry =
-            Registry::create(run.clone(), directory.clone(), environment).map_err(|source| {
-                RunError::Registry {
-                    run: run.clone(),
-                    source,
-                }
+        let registry = Registry::create(run.clone(), directory.clone(), environment, disks)
+            .map_err(|source| RunError::Registry {
+                run: run.clone(),
+                source,
             })?;
         let watchdog = Watchdog::start(&watchdog, &directory).map_err(|source| {
             let _ = fs::remove_dir_all(&directory);

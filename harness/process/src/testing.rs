@@ -24,6 +24,7 @@ pub fn begin_run(state_root: &Path, label: &str) -> RunGuard {
         run: RunId::new(format!("t{}-{label}", std::process::id())),
         state_root: state_root.to_owned(),
         environment: current_env(),
+        disks: crate::Disks::default(),
         watchdog: WatchdogCommand {
             program: env::current_exe().expect("the test executable should exist"),
             arguments: arguments.map(Into::into).to_vec(),

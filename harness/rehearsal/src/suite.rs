@@ -288,6 +288,10 @@ impl Project for Suite {
         self.environment(run, on_progress).await.map(Arc::new)
     }
 
+    fn breakdown(&self, shared: &Shared<Self>) -> Option<String> {
+        shared.check_disks().err().map(|error| error.to_string())
+    }
+
     fn run_warnings(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
         let mut warnings = shared.inferred();
         warnings.extend(rehearsal_engine::rehearsal::unchecked_warning(

@@ -1,15 +1,26 @@
 //! Turns SIGINT, SIGTERM and SIGHUP into a value that tasks can await.
 
-use std::{fs, io};
+use std::sync::Arc;
+use std::{fmt, fs, io};
 
 use nix::sys::signal::Signal::SIGHUP;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 /// A shared request to stop the run.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Interrupt {
     level: watch::Sender<u8>,
+    /// See [`Self::or_when`].
+    condition: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
+}
+
+impl fmt::Debug for Interrupt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Interrupt")
+            .field("level", &self.level)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for Interrupt {
@@ -23,6 +34,17 @@ impl Interrupt {
     pub fn new() -> Self {
         Self {
             level: watch::Sender::new(0),
+            condition: None,
+        }
+    }
+
+    /// Returns a copy for which [`Self::is_raised`] is also true whenever `condition` is. The methods
+    /// that wait do not see the condition.
+    #[must_use]
+    pub fn or_when(&self, condition: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self {
+            level: self.level.clone(),
+            condition: Some(Arc::new(condition)),
         }
     }
 
@@ -35,7 +57,7 @@ impl Interrupt {
 
     /// Returns whether a stop was requested.
     pub fn is_raised(&self) -> bool {
-        *self.level.borrow() >= 1
+        *self.level.borrow() >= 1 || self.condition.as_ref().is_some_and(|condition| condition())
     }
 
     /// Returns whether [`Self::raise`] has been called at least twice, which requests an immediate

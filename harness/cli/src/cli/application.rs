@@ -64,6 +64,7 @@ impl Application {
             state_root: self.machine.state_root.clone(),
             environment: self.machine.variables.clone(),
             watchdog: self.machine.watchdog(),
+            disks: rehearsal_process::Disks::default(),
         })
     }
 

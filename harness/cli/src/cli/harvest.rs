@@ -142,7 +142,9 @@ fn from_tests(
         guard.registry(),
         &console.interrupt,
     );
-    let tests = block_on(tests).map_err(failed)??;
+    let tests = block_on(tests).map_err(failed)?;
+    guard.registry().disks().check().map_err(failed)?;
+    let tests = tests?;
     if console.interrupt.is_raised() {
         return Err(interrupted());
     }

@@ -307,7 +307,10 @@ fn with_environment<T>(
     };
     let (result, failure) =
         with_shared(suite, run, interrupt, &mut print_progress, |environment| {
-            work(environment, &mut console.borrow_mut())
+            let result = work(environment, &mut console.borrow_mut());
+            let disks = environment.check_disks();
+            disks.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
+            result
         });
     // `result` is `None` if `work` never ran. An error from `work` comes first, then an interrupt
     // before `work`, then a failure of the environment itself.

@@ -107,7 +107,11 @@ pub fn rehearse<P: Project>(
         dispatcher.on_scenario_ended(*scenario, outcome.clone());
     }
     dispatcher.with_shared(project, run, |dispatcher, shared| {
-        dispatcher.run_scenarios(plan, run, shared);
+        dispatcher.run_scenarios(plan, run, shared, || project.breakdown(shared));
+        let breakdown = project.breakdown(shared);
+        dispatcher
+            .evidence
+            .extend(breakdown.map(|reason| Evidence::new(Exit::HarnessError, reason)));
         if !interrupt.is_raised() {
             dispatcher.warnings = project.run_warnings(run, shared);
         }
@@ -340,7 +344,14 @@ impl<'a> Dispatcher<'a> {
         plan: &Plan<W>,
         run: &Arc<RunInfo>,
         shared: &Arc<W::Shared>,
+        breakdown: impl Fn() -> Option<String>,
     ) {
+        let checked = |mut outcome: ScenarioOutcome| {
+            if let Some(reason) = breakdown() {
+                outcome.invalidate(reason);
+            }
+            outcome
+        };
         let waiting = plan.scenarios.iter();
         let mut waiting = waiting.filter(|scenario| !plan.reused.contains_key(&scenario.info.id));
         let mut active = ActiveScenarios::new(self.limits);
@@ -348,6 +359,7 @@ impl<'a> Dispatcher<'a> {
             while self.scheduler.has_free_slot()
                 && !self.interrupt.is_raised()
                 && !self.is_fail_fast_reached()
+                && breakdown().is_none()
             {
                 let Some(scenario) = waiting.next() else {
                     break;
@@ -400,14 +412,14 @@ impl<'a> Dispatcher<'a> {
                 Some(Message::Exited(id)) => {
                     active.remove(ScenarioId(id));
                     if let Some(outcome) = self.scheduler.join(id) {
-                        self.on_scenario_ended(ScenarioId(id), outcome);
+                        self.on_scenario_ended(ScenarioId(id), checked(outcome));
                     }
                 }
                 Some(Message::Event(_) | Message::Released(_)) | None => {}
             }
             for (scenario, outcome) in active.abandon_blocked(&self.interrupt) {
                 self.scheduler.abandon(scenario.0);
-                self.on_scenario_ended(scenario, outcome);
+                self.on_scenario_ended(scenario, checked(outcome));
             }
         }
     }

@@ -32,6 +32,13 @@ pub trait Project: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns why the shared resources can no longer be trusted, such as a full disk. The scenarios
+    /// that end from then on are errors, and no more of them start.
+    fn breakdown(&self, shared: &Shared<Self>) -> Option<String> {
+        let _ = shared;
+        None
+    }
+
     /// Returns the name of the system under test.
     fn system(&self) -> String {
         String::new()

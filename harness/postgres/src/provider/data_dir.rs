@@ -126,6 +126,8 @@ pub(super) fn create_server_directory(
     let base = base
         .canonicalize()
         .map_err(DatabaseError::file("find", base))?;
+    // The server crashes if it cannot add a file of this size to its write-ahead log.
+    registry.disks().watch_for(&base, 16 << 20);
     let directory = registry.create_directory(&base, &format!("database-{number}"))?;
     if account.is_some() {
         PrivateDir::create_searchable(&directory)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rehearsal_manifest::{ManifestError, UnknownPlaceholder};
 use rehearsal_process::container::EngineError;
-use rehearsal_process::{DriverError, ExitOutcome, RunError, StartError};
+use rehearsal_process::{DiskFull, DriverError, ExitOutcome, RunError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
 use crate::rehearsal::network::NetworkError;
@@ -18,6 +18,8 @@ pub enum EnvironmentError {
     Scratch(std::io::Error),
     #[error(transparent)]
     Run(#[from] RunError),
+    #[error(transparent)]
+    DiskFull(#[from] DiskFull),
     /// The container engine is unavailable.
     #[error(transparent)]
     Engine(#[from] EngineError),

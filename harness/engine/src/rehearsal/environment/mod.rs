@@ -48,7 +48,7 @@ use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
 use rehearsal_process::snapshot::Snapshots;
 use rehearsal_process::{
-    Child, Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables,
+    Child, Disks, Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables,
     WatchdogCommand,
 };
 use rehearsal_proxy::dependency::ProgressFn;
@@ -115,12 +115,18 @@ impl Environment {
         report: ProgressFn,
     ) -> BoxFuture<'static, Result<Self, EnvironmentError>> {
         // Boxed for the same reason as `Rehearsal::start`.
-        Box::pin(Self::open_unboxed(manifest, options, report))
+        Box::pin(async move {
+            let disks = Disks::default();
+            let opened = Self::open_unboxed(manifest, options, disks.clone(), report).await;
+            // A server that has no space fails with a message of its own, which may not say so.
+            opened.map_err(|error| disks.check().map_or_else(Into::into, |()| error))
+        })
     }
 
     async fn open_unboxed(
         manifest: Arc<Manifest>,
         options: EnvironmentOptions,
+        disks: Disks,
         report: ProgressFn,
     ) -> Result<Self, EnvironmentError> {
         crate::protocols::check_enabled(&manifest)?;
@@ -133,6 +139,7 @@ impl Environment {
         // Ignore errors here. If the directory is missing, writing the first log fails, and that
         // error includes the path.
         let _ = create_output_dir(&options.directory);
+        disks.watch(&options.directory);
         let kind = options
             .driver
             .unwrap_or_else(|| DriverKind::from_manifest(manifest.driver));
@@ -149,6 +156,7 @@ impl Environment {
             state_root: options.state_root,
             environment: options.env,
             watchdog: options.watchdog,
+            disks,
         })?;
         let registry = guard.registry().clone();
         let logs = options.directory.join("logs");
@@ -313,6 +321,14 @@ impl Environment {
     /// Returns the registry of everything that the run has started.
     pub(super) fn registry(&self) -> &Registry {
         &self.servers.context.registry
+    }
+
+    /// Call this before you trust the result of a rehearsal.
+    ///
+    /// # Errors
+    /// If a disk that the run writes to has been full at any time.
+    pub fn check_disks(&self) -> Result<(), EnvironmentError> {
+        Ok(self.registry().disks().check()?)
     }
 
     pub fn manifest(&self) -> &Arc<Manifest> {
