@@ -163,7 +163,8 @@ impl Entry<'_> {
             None => self.written.to_owned(),
             Some('"') => {
                 let unescape = |part: &str| part.replace("\\n", "\n").replace("\\\"", "\"");
-                Vec::from_iter(self.written.split("\\\\").map(unescape)).join("\\")
+                let parts: Vec<String> = self.written.split("\\\\").map(unescape).collect();
+                parts.join("\\")
             }
             Some(_) => return self.written.to_owned(),
         };
@@ -238,7 +239,7 @@ mod tests {
         let text = "\u{feff}A=\"{\\\"a\\\":\\n\\\\n}\"\r\nB=`x'y`\r\nC: 3\r\n# D=4\r\nE=\r\nF=6";
         let variables = parse_env_file(text, &Variables::new());
         assert_eq!(
-            Vec::from_iter(variables.values()),
+            variables.values().collect::<Vec<_>>(),
             ["{\"a\":\n\\n}", "x'y", "3", "", "6"]
         );
     }
@@ -248,6 +249,6 @@ mod tests {
         let values = possible_values("A=x$y\nA=a#b")
             .into_iter()
             .map(|(_, value)| value);
-        assert_eq!(Vec::from_iter(values), ["x", "x$y", "a", "a#b"]);
+        assert_eq!(values.collect::<Vec<_>>(), ["x", "x$y", "a", "a#b"]);
     }
 }

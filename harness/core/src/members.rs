@@ -20,7 +20,7 @@ pub(crate) fn secret_members(body: &[u8]) -> Vec<(String, String)> {
         let spaced = body
             .iter()
             .map(|byte| if *byte == b'+' { b' ' } else { *byte });
-        let decoded: Vec<u8> = percent_decode(&Vec::from_iter(spaced)).collect();
+        let decoded: Vec<u8> = percent_decode(&spaced.collect::<Vec<_>>()).collect();
         members.extend(search(&decoded));
     }
     members

@@ -8,7 +8,6 @@ mod warnings;
 
 pub(crate) use self::load::RootKeys;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -230,7 +229,7 @@ impl Manifest {
         let words = texts
             .iter()
             .flat_map(|text| text.split([' ', '=', ',', ';', '"', '\'']));
-        for (name, value) in env_files::variables(&self.root, &BTreeSet::from_iter(words)) {
+        for (name, value) in env_files::variables(&self.root, &words.collect()) {
             // Such a file exists to hold secrets, so a value is suspect under any name.
             let is_one_word =
                 !value.contains([' ', ':', '@', ',', '{']) && !value.starts_with(['/', '.']);
