@@ -34,6 +34,7 @@ fn assert_holds(test: &str) {
         && (!case.join("main.go").exists() || needs::go())
         && (!case.join("worker.rb").exists() || needs::ruby())
         && (!case.join("noexec").exists() || needs::mounts())
+        && (!case.join("fill").exists() || needs::mounts())
         && (!test.starts_with("java_") && !test.starts_with("kafka") || needs::java())
         && (!case.join("package.json").exists() && !case.join("app.js").exists() || needs::node())
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
@@ -341,6 +342,11 @@ cases! {
     external_rabbitmq,
     external_sqs,
     secrets_in_reports,
+    secret_that_the_program_loads,
+    init_copies_connection_strings,
+    kill_while_a_process_starts,
+    refused_connection_is_forgotten,
+    temporary_disk_fills_up,
     kafka_concurrent_commits,
     kafka_external,
     kafka_in_containers,
