@@ -38,18 +38,23 @@ const DIGEST_PREFIX: &str = "digest:";
 /// The number of hex digits in a mask. They only have to tell apart the values in one report.
 const MASK_DIGITS: usize = 6;
 /// The texts between a name and its value, in the formats that bodies, logs and reports use.
-const SEPARATORS: [&str; 12] = [
+const SEPARATORS: [&str; 17] = [
     "=",
-    ": ",
     "='",
     "=\"",
+    " = \"",
+    "]=",
+    "] = \"",
+    "%5D=",
+    ": ",
     ": \"",
-    ">",
     "\":\"",
     "\": \"",
     "': '",
+    "\"=>\"",
     "\\\":\\\"",
     "\\\": \\\"",
+    ">",
     "\"\r\n\r\n",
 ];
 /// The marker for truncated text.
@@ -1014,6 +1019,10 @@ mod tests {
         let nested = |text: &str| serde_json::Value::from(text).to_string();
         assert_eq!(bare(&redactor.text(body)), masked);
         assert_eq!(bare(&redactor.text(&nested(body))), nested(masked));
+        assert_eq!(
+            bare(&redactor.text(r#"body.password = "abc""#)),
+            r#"body.password = "***""#
+        );
         assert_eq!(bare(&redactor.text("abc Val%2Fue1")), "abc ***");
     }
 
