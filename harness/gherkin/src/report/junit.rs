@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
+use rehearsal_core::redact::redactor;
 use rehearsal_run::Exit;
 use rehearsal_run::finding::FindingReport;
 
@@ -152,7 +153,8 @@ fn finding_case(finding: &FindingReport, result: &RunResult) -> TestCase {
     status.set_type(finding.shape.clone().unwrap_or(finding.verdict.to_string()));
     status.set_message(finding.heading());
     status.set_description(finding.body());
-    let mut case = TestCase::new(finding.title.as_str(), status);
+    // CI follows a test by its name, so that must not have the digits of a mask.
+    let mut case = TestCase::new(&*redactor().stable(&finding.title), status);
     case.set_classname(
         result
             .example(finding)
