@@ -12,8 +12,8 @@ DEFAULT_COLOR = "#c9d1d9"
 
 command = sys.argv[1:]
 output = subprocess.run(
-    command, env={**os.environ, "REHEARSE_COLOR": "always"}, check=True, text=True,
-    stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+    command, env={**os.environ, "REHEARSE_COLOR": "always", "CARGO_TERM_QUIET": "true"},
+    check=True, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
 ).stdout
 
 spans, row, column, color = [], 1, 0, DEFAULT_COLOR
