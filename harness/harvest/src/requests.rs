@@ -163,8 +163,7 @@ struct Upstream {
 
 impl Upstream {
     fn new(address: SocketAddr) -> Self {
-        let builder = reqwest::Client::builder()
-            .no_proxy()
+        let builder = rehearsal_process::http_client()
             .pool_max_idle_per_host(0)
             .redirect(reqwest::redirect::Policy::none());
         Self {

@@ -32,6 +32,7 @@ mod driver;
 mod drivers;
 mod exit;
 mod host;
+mod http_client;
 pub mod kernel;
 mod kill;
 mod log_limit;
@@ -62,6 +63,7 @@ pub use driver::{
 };
 pub use drivers::{DriverContext, DriverKind};
 pub use exit::ExitOutcome;
+pub use http_client::http_client;
 pub use nix::sys::signal::Signal;
 pub use nix::unistd::{Gid, Pid, Uid};
 pub use open_files::raise_file_limit;

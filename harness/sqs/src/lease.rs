@@ -288,7 +288,7 @@ impl LeasedQueues {
         body: impl serde::Serialize,
     ) -> Result<bool, QueueFailure> {
         let url = format!("http://{}{}{action}", self.address, admin::PREFIX);
-        let client = reqwest::Client::builder().no_proxy().build();
+        let client = rehearsal_process::http_client().build();
         let request = client.map_err(admin_failure)?.post(url).json(&body);
         let response = request.send().await.map_err(admin_failure)?;
         match response.status() {
@@ -306,7 +306,7 @@ impl LeasedQueues {
 
     async fn admin_get(&self, endpoint: &str) -> Result<reqwest::Response, reqwest::Error> {
         let url = format!("http://{}{}{endpoint}", self.address, admin::PREFIX);
-        let client = reqwest::Client::builder().no_proxy().build()?;
+        let client = rehearsal_process::http_client().build()?;
         client.get(url).send().await?.error_for_status()
     }
 

@@ -70,8 +70,7 @@ impl Management {
     /// Returns the body of the reply, or null if it has none.
     async fn send(&self, method: Method, path: String, body: Value) -> Result<Value, BrokerError> {
         let sent = async {
-            let client = reqwest::Client::builder()
-                .no_proxy()
+            let client = rehearsal_process::http_client()
                 .timeout(REQUEST_TIMEOUT)
                 .build()?;
             let request = client.request(

@@ -43,7 +43,7 @@ pub(crate) async fn measure(program: &Path, load: Load, proxied: bool) -> Option
     let routed = url.replace(&address.to_string(), &route(address)?.to_string());
     let server = QueueServer::start(QueueOptions::default()).await.unwrap();
     let queue = route(server.address())?;
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = rehearsal_process::http_client().build().unwrap();
     let create = client.post(server.endpoint());
     let create = create.header("x-amz-target", "AmazonSQS.CreateQueue");
     let create = create.header("content-type", "application/x-amz-json-1.0");

@@ -709,8 +709,7 @@ fn placeholder_error(role: &RoleName, source: UnknownPlaceholder) -> RehearsalEr
 /// fault in one request cannot affect another request.
 pub(super) fn http_client() -> &'static reqwest::Client {
     static CLIENT: LazyLock<reqwest::Client> = LazyLock::new(|| {
-        reqwest::Client::builder()
-            .no_proxy()
+        rehearsal_process::http_client()
             .redirect(Policy::none())
             .pool_max_idle_per_host(0)
             .timeout(FAULT_REPLY_TIMEOUT)

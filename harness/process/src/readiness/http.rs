@@ -18,8 +18,7 @@ pub const STATUS_PREFIX: &str = "status";
 pub fn http(address: SocketAddr, path: &str) -> Condition {
     let url = format!("http://{address}{path}");
     Condition::new(format!("GET {url} to return 2xx"), |observed| async move {
-        let client = match reqwest::Client::builder()
-            .no_proxy()
+        let client = match crate::http_client()
             .redirect(Policy::none())
             .timeout(ATTEMPT_TIMEOUT)
             .build()

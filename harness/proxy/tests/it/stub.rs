@@ -10,6 +10,10 @@ use rehearsal_proxy::dependency::stub::{
 };
 use test_support::mentions::assert_mentions;
 
+fn client() -> reqwest::Client {
+    rehearsal_process::http_client().build().unwrap()
+}
+
 struct TestContents;
 
 impl ContentSource for TestContents {
@@ -99,7 +103,9 @@ async fn stub_with_key_header(header: &str) -> (Stub, Log) {
 async fn serves_content_by_message_or_job() {
     let (stub, log) = stub().await;
     for path in ["files/M3", "by-job/j-3"] {
-        let reply = reqwest::get(format!("http://{}/{path}", stub.address()))
+        let reply = client()
+            .get(format!("http://{}/{path}", stub.address()))
+            .send()
             .await
             .unwrap();
         assert_eq!(reply.status(), 200);
@@ -119,12 +125,7 @@ async fn records_writes_per_job_before_replying() {
     let url = format!("http://{}/mails", stub.address());
     for job in ["j-1", "j-2", "j-1"] {
         let body = serde_json::json!({ "job_id": job });
-        let reply = reqwest::Client::new()
-            .post(&url)
-            .json(&body)
-            .send()
-            .await
-            .unwrap();
+        let reply = client().post(&url).json(&body).send().await.unwrap();
         assert_eq!(reply.status(), 202);
         assert_eq!(reply.headers()["content-type"], "application/json");
         assert_eq!(
@@ -156,7 +157,7 @@ async fn records_writes_per_job_before_replying() {
 /// header is sent.
 async fn pay(stub: &Stub, job: &str, key: &str, body: &'static str) -> (u16, String) {
     let url = format!("http://{}/payments/{job}", stub.address());
-    let mut request = reqwest::Client::new().post(url).body(body);
+    let mut request = client().post(url).body(body);
     if !key.is_empty() {
         request = request.header("idempotency-key", key);
     }
@@ -255,16 +256,12 @@ fn rejects_invalid_key_header() {
 async fn unmatched_request_gets_404_with_routes() {
     let (stub, log) = stub().await;
     let url = |path: &str| format!("http://{}{path}", stub.address());
-    let reply = reqwest::Client::new()
-        .put(url("/mails"))
-        .send()
-        .await
-        .unwrap();
+    let reply = client().put(url("/mails")).send().await.unwrap();
     assert_eq!(reply.status(), 404);
     let text = reply.text().await.unwrap();
     assert_mentions(&text, &["PUT /mails", "GET /files/{message}"]);
 
-    let reply = reqwest::get(url("/files/M9")).await.unwrap();
+    let reply = client().get(url("/files/M9")).send().await.unwrap();
     assert_eq!(reply.status(), 404);
     assert_mentions(&reply.text().await.unwrap(), &["`M9`"]);
 
@@ -280,7 +277,7 @@ async fn unmatched_request_gets_404_with_routes() {
 #[tokio::test]
 async fn stop_closes_all_connections() {
     let (stub, log) = stub().await;
-    let client = reqwest::Client::new();
+    let client = client();
     let url = format!("http://{}/mails/7", stub.address());
     assert_eq!(client.delete(&url).send().await.unwrap().status(), 204);
     stub.stop().await;
@@ -296,7 +293,10 @@ async fn records_port_of_every_client() {
         .await
         .unwrap();
     let port = stream.local_addr().unwrap().port();
-    let reply = reqwest::get(format!("http://{}/files/M3", stub.address())).await;
+    let reply = client()
+        .get(format!("http://{}/files/M3", stub.address()))
+        .send()
+        .await;
     assert_eq!(reply.unwrap().status(), 200);
     let ports = stub.client_ports();
     assert!(ports.contains(&port) && ports.len() == 2, "{ports:?}");
@@ -329,7 +329,7 @@ async fn store_supports_get_put_and_delete() {
         ..stored("DELETE", 204)
     };
     let (stub, log) = start_stub(vec![stored("GET", 200), stored("PUT", 201), delete]).await;
-    let client = reqwest::Client::new();
+    let client = client();
     let url = |key: &str| format!("http://{}/blobs/{key}", stub.address());
     let get = async |key: &str| {
         let reply = client.get(url(key)).send().await.unwrap();
@@ -371,7 +371,7 @@ async fn store_by_job_starts_empty_if_it_has_put_route() {
         (vec![stored("GET", 200), stored("DELETE", 204)], 200),
     ] {
         let (stub, _) = start_stub(routes).await;
-        let client = reqwest::Client::new();
+        let client = client();
         let url = format!("http://{}/shelf/j-3", stub.address());
         let get = async || client.get(&url).send().await.unwrap().status().as_u16();
         assert_eq!(get().await, initial_status);
@@ -394,7 +394,7 @@ async fn scripted_replies_come_in_order_and_errors_are_not_writes() {
     let (stub, log) = start_stub(vec![scripted]).await;
     let url = format!("http://{}/mails/j-1", stub.address());
     for expected in [503, 201, 201] {
-        let reply = reqwest::Client::new().post(&url).send().await.unwrap();
+        let reply = client().post(&url).send().await.unwrap();
         assert_eq!(reply.status().as_u16(), expected);
     }
     let written: Vec<bool> = log

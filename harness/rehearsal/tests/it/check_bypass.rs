@@ -66,7 +66,9 @@ async fn send(address: &str, queue: &str) {
         "QueueUrl": format!("{address}/000000000000/{queue}"),
         "MessageBody": "{}",
     });
-    let response = reqwest::Client::new()
+    let response = rehearsal_process::http_client()
+        .build()
+        .unwrap()
         .post(address)
         .header("x-amz-target", "AmazonSQS.SendMessage")
         .header("content-type", "application/x-amz-json-1.0")

@@ -428,7 +428,7 @@ async fn requests_hold_each_effect_once() {
     let system = System::open(&replacements, None).await;
     let rehearsal = system.start().await;
     let url = std::fs::read_to_string(system.directory.path().join("url")).unwrap();
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = rehearsal_process::http_client().build().unwrap();
     let requests = "POST /parcels a, POST /parcels a, POST /pay a, POST /pay a, POST /pay b, \
         POST /down a, POST /down a, PUT /file a, PUT /file?v=2 a, PUT /file b, GET /other a, \
         POST /other a, PUT /kept/1 a, PUT /kept/1?v=2 b, PUT /kept/2 a, DELETE /kept/2 a";

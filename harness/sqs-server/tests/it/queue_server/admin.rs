@@ -7,14 +7,25 @@ use test_support::sqs::{TIMEOUT, counts, queue, sdk};
 
 use super::server;
 
+fn client() -> reqwest::Client {
+    rehearsal_process::http_client().build().unwrap()
+}
+
 async fn get<T: DeserializeOwned>(server: &QueueServer, endpoint: &str) -> T {
     let url = format!("{}/_rehearsal/{endpoint}", server.endpoint());
-    reqwest::get(url).await.unwrap().json().await.unwrap()
+    client()
+        .get(url)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap()
 }
 
 async fn post(server: &QueueServer, endpoint: &str, request: &impl Serialize) -> reqwest::Response {
     let url = format!("{}/_rehearsal/{endpoint}", server.endpoint());
-    let client = reqwest::Client::new();
+    let client = client();
     client.post(url).json(request).send().await.unwrap()
 }
 
