@@ -18,10 +18,7 @@ impl Checkpoint {
     pub(crate) fn from_environment() -> Result<Self, reqwest::Error> {
         match std::env::var("REHEARSE_CHECKPOINT_URL") {
             Ok(url) if !url.is_empty() => {
-                let client = reqwest::Client::builder()
-                    .no_proxy()
-                    .timeout(TIMEOUT)
-                    .build()?;
+                let client = crate::http::client(&[], TIMEOUT).build()?;
                 Ok(Self(Some((client, url.trim_end_matches('/').to_owned()))))
             }
             _ => Ok(Self(None)),

@@ -6,13 +6,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use reqwest::Url;
 
-use crate::duration;
+use crate::{duration, http};
 
 /// Database settings, shared by all roles.
 #[derive(Args, Clone)]
 pub(crate) struct Database {
-    /// PostgreSQL connection URL.
+    /// PostgreSQL connection URL. Add `?sslmode=verify-full` to require TLS.
     #[arg(
         id = "database_url",
         long = "database-url",
@@ -31,31 +32,12 @@ pub(crate) struct Database {
     pub(crate) ping_after: Duration,
 }
 
-/// SQS client settings.
+/// SQS client settings. The region and credentials come from the usual AWS sources.
 #[derive(Args, Clone)]
 pub(crate) struct Sqs {
-    /// SQS endpoint URL (plain HTTP only).
-    #[arg(id = "queue_endpoint", long = "queue-endpoint", env = "QUEUE_ENDPOINT")]
-    pub(crate) endpoint: String,
-    /// AWS region used to sign requests.
-    #[arg(long, env = "AWS_REGION", default_value = "us-east-1")]
-    pub(crate) region: String,
-    /// AWS access key ID used to sign requests.
-    #[arg(
-        long,
-        env = "AWS_ACCESS_KEY_ID",
-        default_value = "local",
-        hide_env_values = true
-    )]
-    pub(crate) access_key_id: String,
-    /// AWS secret access key used to sign requests.
-    #[arg(
-        long,
-        env = "AWS_SECRET_ACCESS_KEY",
-        default_value = "local",
-        hide_env_values = true
-    )]
-    pub(crate) secret_access_key: String,
+    /// SQS endpoint URL. The default is AWS, in the configured region.
+    #[arg(id = "queue_endpoint", long = "queue-endpoint", env = "QUEUE_ENDPOINT", value_parser = http::parse_base_url)]
+    pub(crate) endpoint: Option<Url>,
     /// Timeout for an SQS call, not counting the long-poll wait.
     #[arg(id = "queue_timeout", long = "queue-timeout", env = "QUEUE_TIMEOUT", default_value = "5s", value_parser = duration::parse)]
     pub(crate) timeout: Duration,

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use reqwest::header::CONTENT_TYPE;
 
+use crate::http;
+
 /// A document's media type and raw bytes.
 #[derive(Debug)]
 pub(crate) struct Document {
@@ -34,13 +36,8 @@ pub(crate) struct DocumentStore {
 impl DocumentStore {
     /// Creates a client for the store at `url`. `timeout` applies to each read.
     pub(crate) fn new(url: &str, timeout: Duration) -> Result<Self, String> {
-        let base = parse_base_url(url)?;
-        let client = reqwest::Client::builder()
-            .no_proxy()
-            .http1_only()
-            .retry(reqwest::retry::never())
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(timeout)
+        let base = http::parse_base_url(url)?;
+        let client = http::client(&[&base], timeout)
             .build()
             .map_err(crate::error_chain)?;
         Ok(Self { client, base })
@@ -77,13 +74,4 @@ impl DocumentStore {
             content,
         })
     }
-}
-
-/// Parses a base URL, which must use plain HTTP.
-pub(crate) fn parse_base_url(url: &str) -> Result<reqwest::Url, String> {
-    let base = reqwest::Url::parse(url).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
-    if base.cannot_be_a_base() || base.scheme() != "http" {
-        return Err(format!("unsupported URL `{url}`: expected `http://`"));
-    }
-    Ok(base)
 }

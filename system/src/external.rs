@@ -12,7 +12,7 @@ use reqwest::header::HeaderName;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::documents::parse_base_url;
+use crate::http;
 
 /// The outcome of a request to the external service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,18 +57,13 @@ impl ExternalService {
                 HeaderName::try_from(name).map_err(|_| format!("invalid header name `{name}`"))?,
             ),
         };
-        let mut url = parse_base_url(url)?;
+        let mut url = http::parse_base_url(url)?;
         url.path_segments_mut()
             .expect("`parse_base_url` accepts only base URLs")
             .pop_if_empty()
             .push("notifications");
-        let client = reqwest::Client::builder()
-            .no_proxy()
-            .http1_only()
+        let client = http::client(&[&url], timeout)
             .pool_max_idle_per_host(0)
-            .retry(reqwest::retry::never())
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(timeout)
             .build()
             .map_err(crate::error_chain)?;
         Ok(Self {
@@ -96,6 +91,11 @@ impl ExternalService {
             Ok(response) => classify(response.status().as_u16(), &self.not_performed),
             Err(error) if is_connection_refused(&error) => {
                 WriteOutcome::NotPerformed("connection refused".into())
+            }
+            // The request is sent only after the handshake. Without this case, an expired
+            // certificate would quarantine every job.
+            Err(error) if error.is_connect() && http::uses_tls(&self.url) => {
+                WriteOutcome::NotPerformed(crate::error_chain(error))
             }
             Err(error) => WriteOutcome::Unknown {
                 reason: crate::error_chain(error),
@@ -198,6 +198,19 @@ mod tests {
         let outcome = client(&address, Duration::from_secs(5))
             .notify(Uuid::nil(), "M1", 1)
             .await;
+        assert!(
+            matches!(outcome, WriteOutcome::NotPerformed(_)),
+            "{outcome:?}"
+        );
+    }
+
+    #[tokio::test]
+    async fn failed_handshake_is_not_performed() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        let service = ExternalService::new(&url, Duration::from_secs(5), &[], "").unwrap();
+        let hang_up = async { drop(listener.accept().await) };
+        let (outcome, ()) = tokio::join!(service.notify(Uuid::nil(), "M1", 1), hang_up);
         assert!(
             matches!(outcome, WriteOutcome::NotPerformed(_)),
             "{outcome:?}"

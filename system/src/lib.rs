@@ -22,6 +22,7 @@ mod duration;
 mod external;
 mod extract;
 mod heartbeat;
+mod http;
 mod message;
 mod operator;
 mod probe;

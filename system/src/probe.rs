@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::documents::parse_base_url;
+use crate::http;
 use crate::store::dependencies::Dependency;
 
 /// A client for the health endpoints of the dependencies.
@@ -22,7 +22,7 @@ impl Probes {
         timeout: Duration,
     ) -> Result<Self, String> {
         let probe_url = |url: &str| {
-            let mut url = parse_base_url(url)?;
+            let mut url = http::parse_base_url(url)?;
             let segments = path.split('/').filter(|segment| !segment.is_empty());
             url.path_segments_mut()
                 .expect("`parse_base_url` accepts only base URLs")
@@ -30,19 +30,16 @@ impl Probes {
                 .extend(segments);
             Ok::<_, String>(url)
         };
-        let client = reqwest::Client::builder()
-            .no_proxy()
-            .http1_only()
+        let document_store = probe_url(document_store)?;
+        let external = probe_url(external)?;
+        let client = http::client(&[&document_store, &external], timeout)
             .pool_max_idle_per_host(0)
-            .retry(reqwest::retry::never())
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(timeout)
             .build()
             .map_err(crate::error_chain)?;
         Ok(Self {
             client,
-            document_store: probe_url(document_store)?,
-            external: probe_url(external)?,
+            document_store,
+            external,
         })
     }
 

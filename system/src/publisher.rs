@@ -29,7 +29,7 @@ pub(crate) async fn run(settings: config::Publisher) -> Result<(), PublisherErro
     let Some(store) = stop.run_until_cancelled(connected).await.transpose()? else {
         return Ok(());
     };
-    let queue = Queue::new(&settings.sqs, &settings.queue_url);
+    let queue = Queue::new(&settings.sqs, &settings.queue_url).await;
     let mut rows = store.outbox();
     while !stop.is_cancelled() {
         let idle = match publish(&mut rows, &queue, &settings).await {

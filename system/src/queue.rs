@@ -6,13 +6,14 @@ use std::time::Duration;
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::config::retry::RetryConfig;
 use aws_sdk_sqs::config::timeout::TimeoutConfig;
-use aws_sdk_sqs::config::{BehaviorVersion, Credentials, Region, StalledStreamProtectionConfig};
+use aws_sdk_sqs::config::{BehaviorVersion, StalledStreamProtectionConfig};
 use aws_sdk_sqs::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
 use aws_sdk_sqs::types::{
     MessageSystemAttributeName, QueueAttributeName, SendMessageBatchRequestEntry,
 };
+use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
 
-use crate::config;
+use crate::{config, http};
 
 /// The error codes with which SQS permanently rejects a message.
 const REJECTION_CODES: [&str; 4] = [
@@ -59,27 +60,29 @@ pub(crate) struct QueueError {
 }
 
 impl Queue {
-    pub(crate) fn new(settings: &config::Sqs, url: &str) -> Self {
+    /// Creates a client with the region and credentials from the standard AWS chain: the
+    /// environment, a profile, a web identity, or the role of the container or instance.
+    pub(crate) async fn new(settings: &config::Sqs, url: &str) -> Self {
         let timeout = settings.timeout;
-        let credentials = Credentials::new(
-            &settings.access_key_id,
-            &settings.secret_access_key,
-            None,
-            None,
-            "environment",
-        );
-        let configuration = aws_sdk_sqs::Config::builder()
-            .behavior_version(BehaviorVersion::latest())
-            .region(Region::new(settings.region.clone()))
-            .endpoint_url(&settings.endpoint)
-            .credentials_provider(credentials)
+        let connections = aws_smithy_http_client::Builder::new();
+        // A plain endpoint is a local server. Do not load root certificates for it.
+        let connections = if settings.endpoint.as_ref().is_none_or(http::uses_tls) {
+            connections
+                .tls_provider(Provider::Rustls(CryptoMode::Ring))
+                .build_https()
+        } else {
+            connections.build_http()
+        };
+        let chain = aws_config::defaults(BehaviorVersion::latest()).http_client(connections);
+        let mut configuration = aws_sdk_sqs::config::Builder::from(&chain.load().await)
             .retry_config(RetryConfig::disabled())
             .timeout_config(timeouts(timeout))
-            .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
-            .http_client(aws_smithy_http_client::Builder::new().build_http())
-            .build();
+            .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
+        if let Some(endpoint) = &settings.endpoint {
+            configuration = configuration.endpoint_url(endpoint.as_str());
+        }
         Self {
-            client: Client::from_conf(configuration),
+            client: Client::from_conf(configuration.build()),
             url: url.to_owned(),
             timeout,
         }

@@ -99,11 +99,12 @@ impl Reconciler {
     ) -> Result<Self, ReconcilerError> {
         let documents = DocumentStore::new(&settings.document_store_url, settings.document_timeout)
             .map_err(ReconcilerError::Setting)?;
+        let queue = Queue::new(&settings.sqs, &settings.dead_letter_url).await;
         let session = store
             .retry(|| store.open_session(settings.lease, 1))
             .await?;
         Ok(Self {
-            queue: Queue::new(&settings.sqs, &settings.dead_letter_url),
+            queue,
             heartbeat: Heartbeat::start(session, settings.lease),
             documents,
             store,

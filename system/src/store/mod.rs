@@ -27,7 +27,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use sqlx::Connection as _;
-use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions, PgSslMode};
+use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 
 use self::deadline::Deadline;
 use crate::config;
@@ -93,7 +93,6 @@ impl Store {
         let ping_after = settings.ping_after;
         let options = PgConnectOptions::from_str(&settings.url)
             .context("read DATABASE_URL")?
-            .ssl_mode(PgSslMode::Disable)
             .application_name(&format!("document-service {role}"))
             .options([
                 // Always reuse query plans. None of this service's statements would benefit from a
@@ -195,13 +194,17 @@ where
 
 fn is_transient(error: &sqlx::Error) -> bool {
     match error {
-        sqlx::Error::Io(_)
-        | sqlx::Error::Protocol(_)
-        | sqlx::Error::PoolTimedOut
-        | sqlx::Error::WorkerCrashed => true,
+        sqlx::Error::Io(error) => !is_invalid_certificate(error),
+        sqlx::Error::Protocol(_) | sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => true,
         sqlx::Error::Database(error) => error.code().is_some_and(|code| is_transient_code(&code)),
         _ => false,
     }
+}
+
+/// Returns whether the server's certificate was rejected. Only a new setting can fix that.
+fn is_invalid_certificate(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }
 
 /// Returns whether an SQLSTATE is in a transient class:
@@ -228,6 +231,15 @@ mod tests {
             std::io::ErrorKind::ConnectionReset.into()
         )));
         assert!(!is_transient(&sqlx::Error::RowNotFound));
+    }
+
+    #[test]
+    fn rejected_certificate_is_not_transient() {
+        let failed = |cause: rustls::Error| sqlx::Error::Io(std::io::Error::other(cause));
+        assert!(!is_transient(&failed(
+            rustls::CertificateError::UnknownIssuer.into()
+        )));
+        assert!(is_transient(&failed(rustls::Error::DecryptError)));
     }
 
     #[test]

@@ -94,7 +94,7 @@ pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
         return Ok(());
     };
     let heartbeat = Heartbeat::start(session, settings.lease);
-    let queue = Queue::new(&settings.sqs, &settings.queue_url);
+    let queue = Queue::new(&settings.sqs, &settings.queue_url).await;
     tokio::spawn(check_redrive_policy(
         queue.clone(),
         settings.attempt_limit,
