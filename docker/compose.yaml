@@ -1,71 +1,85 @@
-# Runs the reference system without the harness, using standard published images:
-#
-#   docker/build process && cargo build --bin document-service
-#   docker compose -f docker/compose.yaml up
-#
-# `rehearse` does not use this file. It starts the same programs itself, with a proxy
-# in front of each dependency.
-version: "2.4"
+# Runs every role of the reference system without the harness. See system/WALKTHROUGH.md.
+name: document-service
 
-x-system: &system
+x-program: &program
   image: rehearsal/process:1
-  volumes: ["../target/debug/document-service:/program/document-service:ro"]
+  volumes: ["../target/debug:/programs:ro"]
+
+x-role: &role
+  <<: *program
+  entrypoint: [/programs/document-service]
   restart: unless-stopped
+  depends_on:
+    migrate: { condition: service_completed_successfully }
+    create-queues: { condition: service_completed_successfully }
+  environment: &environment
+    DATABASE_URL: postgres://postgres:development@database/postgres
+    QUEUE_ENDPOINT: http://queue:9324
+    QUEUE_URL: http://queue:9324/000000000000/jobs
+    DEAD_LETTER_URL: http://queue:9324/000000000000/jobs-dead
+    DOCUMENT_STORE_URL: http://partners:8080
+    EXTERNAL_URL: http://partners:8080
+    LISTEN: 0.0.0.0:8080
+    AWS_REGION: us-east-1
+    AWS_ACCESS_KEY_ID: development
+    AWS_SECRET_ACCESS_KEY: development
+    # Shorter than the defaults, so that you need not wait long for a retry or a shutdown.
+    VISIBILITY_TIMEOUT: 5s
+    WAIT_TIME: 1s
 
 services:
+  api:
+    <<: *role
+    command: [api]
+    ports: ["127.0.0.1::8080"]
+
+  publisher:
+    <<: *role
+    command: [publisher]
+
+  worker:
+    <<: *role
+    command: [worker]
+    # Longer than the worker's own grace period, so that it can release its messages.
+    stop_grace_period: 30s
+
+  reconciler:
+    <<: *role
+    command: [reconciler]
+
+  # Runs only on demand, as in `docker compose run --rm operator list`.
+  operator:
+    <<: *program
+    entrypoint: [/programs/document-service, operator]
+    environment: *environment
+    profiles: [manual]
+
+  migrate:
+    <<: *program
+    entrypoint: [/programs/document-service, migrate]
+    environment: *environment
+    depends_on: { database: { condition: service_healthy } }
+
   database:
-    image: postgres:18
+    image: ${POSTGRES_IMAGE:-rehearsal/postgres:1}
     environment: { POSTGRES_PASSWORD: development }
     stop_signal: SIGINT
     healthcheck:
-      test: [CMD, pg_isready, --username, postgres]
+      test: [CMD, pg_isready, --host, 127.0.0.1, --username, postgres]
       interval: 1s
       retries: 60
 
   queue:
-    image: softwaremill/elasticmq-native
-    volumes: ["./elasticmq.conf:/opt/elasticmq.conf:ro"]
-    ports: ["127.0.0.1:9324:9324"]
+    <<: *program
+    entrypoint: [/programs/rehearse, serve, queue, --in-container, --data, /data]
 
-  # Stubs the document store and the external service. It returns the same text for every
-  # document and accepts every notification.
-  stub:
-    image: nginx:alpine
-    volumes: ["./stub.conf:/etc/nginx/conf.d/default.conf:ro"]
+  create-queues:
+    <<: *program
+    entrypoint: [/programs/examples/stand-in, create-queues, "http://queue:9324"]
+    depends_on: [queue]
 
-  migrate:
-    <<: *system
-    entrypoint: [/program/document-service, migrate]
-    restart: "no"
-    environment: { DATABASE_URL: "postgres://postgres:development@database/postgres" }
-    depends_on: { database: { condition: service_healthy } }
-
-  api:
-    <<: *system
-    entrypoint: [/program/document-service, api]
-    environment:
-      DATABASE_URL: postgres://postgres:development@database/postgres
-      LISTEN: 0.0.0.0:8080
-    ports: ["127.0.0.1:8080:8080"]
-    depends_on: [migrate]
-
-  publisher:
-    <<: *system
-    entrypoint: [/program/document-service, publisher]
-    environment: &queueing
-      DATABASE_URL: postgres://postgres:development@database/postgres
-      QUEUE_ENDPOINT: http://queue:9324
-      QUEUE_URL: http://queue:9324/000000000000/jobs
-      AWS_ACCESS_KEY_ID: development
-      AWS_SECRET_ACCESS_KEY: development
-      AWS_REGION: us-east-1
-    depends_on: [migrate, queue]
-
-  worker:
-    <<: *system
-    entrypoint: [/program/document-service, worker]
-    environment:
-      <<: *queueing
-      DOCUMENT_STORE_URL: http://stub
-      EXTERNAL_URL: http://stub
-    depends_on: [migrate, queue, stub]
+  # The document store and the external service.
+  partners:
+    <<: *program
+    entrypoint: [/programs/examples/stand-in, serve, "0.0.0.0:8080"]
+    ports: ["127.0.0.1::8080"]
