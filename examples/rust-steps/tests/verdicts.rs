@@ -199,9 +199,9 @@ fn guide_matches_this_crate() {
     let blocks: Vec<&str> = guide.split("```").skip(1).step_by(2).collect();
     assert!(!blocks.is_empty());
     for block in blocks {
-        let (_language, code) = block.split_once('\n').unwrap();
+        let (language, code) = block.split_once('\n').unwrap();
         // This crate inherits its dependency line from the workspace.
-        if code.starts_with("[dev-dependencies]\nrehearsal = ") {
+        if language == "console" || code.starts_with("[dev-dependencies]\nrehearsal = ") {
             continue;
         }
         assert!(sources.iter().any(|source| source.contains(code)), "{code}");

@@ -13,6 +13,8 @@ use std::process::Command;
 pub enum Requirement {
     /// A container engine that the current user can access.
     Docker,
+    /// Docker Compose. `.ci/run --full` installs it.
+    Compose,
     Postgres,
     /// MariaDB, MySQL, their drivers and the other S3 servers. `.ci/run --full` installs them.
     Stores,
@@ -41,6 +43,7 @@ impl Requirement {
     fn name(self) -> &'static str {
         match self {
             Self::Docker => "docker",
+            Self::Compose => "compose",
             Self::Postgres => "postgres",
             Self::Stores => "stores",
             Self::RabbitMq => "rabbitmq",
@@ -167,6 +170,21 @@ pub fn neovim() -> bool {
 /// Returns whether a container engine responds. If not, reports the test as skipped.
 pub fn docker() -> bool {
     Requirement::Docker.is_met_by(Command::new("docker").arg("version"))
+}
+
+/// Returns the shell command that starts Compose. If it is not installed, reports the test as skipped.
+pub fn compose() -> Option<&'static str> {
+    let found = ["docker-compose", "docker compose"]
+        .into_iter()
+        .find(|command| {
+            let probe = format!("{command} version");
+            let result = Command::new("sh").args(["-c", &probe]).output();
+            result.is_ok_and(|output| output.status.success())
+        });
+    if found.is_none() {
+        Requirement::Compose.report_missing("Docker Compose was not found");
+    }
+    found
 }
 
 /// Unwraps `result`. If `is_missing` says that no container engine is available, reports the test

@@ -7,9 +7,9 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::needs;
 use crate::python::{copy_dir, output_text};
 use crate::summary::counts;
+use crate::{needs, reference_system};
 
 const FEATURE: &str = "Feature: five messages
 
@@ -29,22 +29,8 @@ fn manifest_from_compose_file_passes() {
         return;
     }
     let crate_root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = crate_root.join("../..").canonicalize().unwrap();
-    let built = Command::new(env!("CARGO"))
-        .args(["build", "--quiet", "--bin", "document-service"])
-        .current_dir(&root)
-        .status();
-    assert!(built.unwrap().success());
-    for image in ["process", "postgres"] {
-        let name = format!("rehearsal/{image}:1");
-        let inspected = Command::new("docker")
-            .args(["image", "inspect", &name])
-            .output();
-        if !inspected.unwrap().status.success() {
-            let status = Command::new(root.join("docker/build")).arg(image).status();
-            assert!(status.unwrap().success());
-        }
-    }
+    let program = reference_system::build();
+    reference_system::build_images();
     let project = tempfile::tempdir().unwrap();
     copy_dir(&crate_root.join("tests/compose"), project.path());
     let before = fs::read_to_string(project.path().join("compose.yaml")).unwrap();
@@ -52,7 +38,7 @@ fn manifest_from_compose_file_passes() {
         let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
             .args(arguments)
             .current_dir(project.path())
-            .env("PROGRAM", root.join("target/debug/document-service"))
+            .env("PROGRAM", &program)
             .output()
             .unwrap();
         let printed = output_text(&output);

@@ -1,12 +1,13 @@
 //! Runs the code blocks of Markdown pages, so that their commands and output cannot go stale.
 //!
-//! The blocks of a page run in order in one temporary directory. An HTML comment on the line before
-//! a block says what to do with the block:
+//! The blocks of a page run in order in one temporary directory, and share their shell variables
+//! and functions. An HTML comment on the line before a block says what to do with the block:
 //!
 //! | Comment | Action |
 //! |---|---|
 //! | `<!-- test: run -->` | Runs each `$ command` and compares its output with the lines below the command. This is the default for `console` blocks. |
 //! | `<!-- test: write FILE -->` | Saves the block as a file. |
+//! | `<!-- test: append FILE -->` | Adds the block to the end of a file. |
 //! | `<!-- test: patch FILE -->` | Applies the block to the file as a diff with `-` and `+` lines. |
 //! | `<!-- test: excerpt FILE -->` | Checks that the file contains the block, ignoring indentation. |
 //! | `<!-- test: skip, because REASON -->` | Does nothing. |
@@ -18,10 +19,9 @@
 //! In the expected output, `...` matches any text within a line. A line with only `...` matches any
 //! number of lines. Differences in run IDs, durations and process IDs are ignored.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use regex::Regex;
 use tempfile::TempDir;
@@ -35,11 +35,14 @@ const PACKAGES: PythonFixture = PythonFixture {
     imports: "import boto3, psycopg",
 };
 
-/// Makes `rehearse` and `cargo rehearse` run the binary under test.
+/// Makes `rehearse` and `cargo rehearse` run the binary under test. Also restores the variables and
+/// functions of earlier commands, and saves them on exit. Bash's own variables are in upper case.
 const SHELL_PRELUDE: &str = r#"
 exec 2>&1
 rehearse() { "$BINARY_UNDER_TEST" "$@"; }
-cargo() { [ "$1" = rehearse ] && "$@"; }
+cargo() { if [ "$1" = rehearse ]; then "$@"; else command cargo "$@"; fi; }
+source "$SHELL_STATE"
+trap '{ export -p; declare -f; declare -p | grep "^declare -- [a-z]"; } | grep -v "^declare -x PWD=" > "$SHELL_STATE"' EXIT
 "#;
 
 /// A fenced code block.
@@ -57,8 +60,67 @@ struct Example {
     exit_code: i32,
 }
 
-fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+/// Runs commands as if they were typed into one terminal.
+pub(crate) struct Shell {
+    /// Holds the variables and functions between two commands.
+    files: TempDir,
+}
+
+impl Shell {
+    /// Creates a shell that runs `setup` before its first command.
+    pub(crate) fn new(setup: &str) -> Self {
+        let files = TempDir::new().unwrap();
+        fs::write(files.path().join("state"), setup).unwrap();
+        Self { files }
+    }
+
+    pub(crate) fn run(&self, command: &str, directory: &Path) -> Output {
+        Command::new("bash")
+            .args(["-c", &format!("{SHELL_PRELUDE}{command}")])
+            .current_dir(directory)
+            .env("SHELL_STATE", self.files.path().join("state"))
+            .env("BINARY_UNDER_TEST", env!("CARGO_BIN_EXE_rehearse"))
+            .env("REHEARSE_COLOR", "never")
+            .env_remove("GITHUB_ACTIONS")
+            .env_remove("GITHUB_STEP_SUMMARY")
+            .output()
+            .unwrap()
+    }
+
+    /// Performs the action of each block of `page` in the directory `project`.
+    pub(crate) fn follow(&self, page: &str, project: &Path) {
+        let markdown = fs::read_to_string(repository().join(page)).unwrap();
+        let blocks = parse_blocks(page, &markdown);
+        assert!(!blocks.is_empty(), "{page} has no code blocks");
+        for block in &blocks {
+            let (action, directory) = match block.action.strip_suffix(", in the repository") {
+                Some(action) => (action, repository()),
+                None => (block.action.as_str(), project.to_owned()),
+            };
+            match action.split_once(' ').unwrap_or((action, "")) {
+                ("run", "") => run_examples(block, self, &directory),
+                ("write", file) => save(&directory.join(file), &block.text),
+                ("append", file) => {
+                    let file = directory.join(file);
+                    save(&file, &(fs::read_to_string(&file).unwrap() + &block.text));
+                }
+                ("patch", file) => apply_patch(block, &directory.join(file)),
+                ("excerpt", file) => assert_excerpt(block, &directory.join(file)),
+                ("skip,", reason) if reason.starts_with("because ") => {}
+                _ => panic!("{}: unknown action `{action}`", block.location),
+            }
+        }
+    }
+}
+
+pub(crate) fn repository() -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    root.canonicalize().unwrap()
+}
+
+fn save(file: &Path, text: &str) {
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, text).unwrap();
 }
 
 fn parse_blocks(page: &str, markdown: &str) -> Vec<Block> {
@@ -128,19 +190,9 @@ fn matches(expected: &str, actual: &str) -> bool {
     pattern.is_match(&masked)
 }
 
-fn run_examples(block: &Block, directory: &Path, path: &OsStr, reports: &Path) {
+fn run_examples(block: &Block, shell: &Shell, directory: &Path) {
     for example in parse_examples(&block.text) {
-        let output = Command::new("bash")
-            .args(["-c", &format!("{SHELL_PRELUDE}{}", example.command)])
-            .current_dir(directory)
-            .env("PATH", path)
-            .env("BINARY_UNDER_TEST", env!("CARGO_BIN_EXE_rehearse"))
-            .env("REHEARSE_REPORTS", reports)
-            .env("REHEARSE_COLOR", "never")
-            .env_remove("GITHUB_ACTIONS")
-            .env_remove("GITHUB_STEP_SUMMARY")
-            .output()
-            .unwrap();
+        let output = shell.run(&example.command, directory);
         let actual = String::from_utf8_lossy(&output.stdout);
         assert!(
             output.status.code() == Some(example.exit_code) && matches(&example.output, &actual),
@@ -184,9 +236,6 @@ fn assert_excerpt(block: &Block, file: &Path) {
 }
 
 fn check_page(page: &str) {
-    let markdown = fs::read_to_string(repository().join(page)).unwrap();
-    let blocks = parse_blocks(page, &markdown);
-    assert!(!blocks.is_empty(), "{page} has no code blocks");
     let Some(path) = PACKAGES.path() else {
         return;
     };
@@ -194,24 +243,12 @@ fn check_page(page: &str) {
     // `rehearse init` names a system after its directory.
     let project = temporary.path().join("shop");
     fs::create_dir(&project).unwrap();
-    for block in &blocks {
-        let (action, directory) = match block.action.strip_suffix(", in the repository") {
-            Some(action) => (action, repository()),
-            None => (block.action.as_str(), project.clone()),
-        };
-        match action.split_once(' ').unwrap_or((action, "")) {
-            ("run", "") => run_examples(block, &directory, &path, &project.join("reports")),
-            ("write", file) => {
-                let file = directory.join(file);
-                fs::create_dir_all(file.parent().unwrap()).unwrap();
-                fs::write(file, &block.text).unwrap();
-            }
-            ("patch", file) => apply_patch(block, &directory.join(file)),
-            ("excerpt", file) => assert_excerpt(block, &directory.join(file)),
-            ("skip,", reason) if reason.starts_with("because ") => {}
-            _ => panic!("{}: unknown action `{action}`", block.location),
-        }
-    }
+    let setup = format!(
+        "export PATH='{}' REHEARSE_REPORTS='{}'",
+        path.display(),
+        project.join("reports").display()
+    );
+    Shell::new(&setup).follow(page, &project);
 }
 
 #[test]
@@ -249,6 +286,17 @@ fn output_may_differ_only_in_elided_and_varying_parts() {
     ] {
         assert_eq!(matches(expected, actual), is_match, "{expected}");
     }
+}
+
+#[test]
+fn commands_share_variables_and_functions() {
+    let shell = Shell::new("export FIRST=1");
+    shell.run(
+        "second=2; third() { echo $FIRST $second 3; }",
+        &repository(),
+    );
+    assert_eq!(shell.run("false", &repository()).status.code(), Some(1));
+    assert_eq!(shell.run("third", &repository()).stdout, b"1 2 3\n");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use regex::Regex;
 
@@ -251,6 +252,29 @@ fn mutate_reaches_the_engine_only_through_scenarios() {
             !manifest.contains(forbidden),
             "`mutate` depends on `{forbidden}`"
         );
+    }
+}
+
+/// Cargo resolves one version for a package and its dev-dependencies, so a limit here would also
+/// apply to the code that our users ship.
+#[test]
+fn no_dependency_has_an_upper_version_limit() {
+    let output = Command::new(env!("CARGO"))
+        .args(["metadata", "--no-deps", "--format-version", "1"])
+        .output()
+        .unwrap();
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    for package in metadata["packages"].as_array().unwrap() {
+        let dependencies = package["dependencies"].as_array().unwrap();
+        for dependency in dependencies.iter().filter(|used| used["path"].is_null()) {
+            let requirement = dependency["req"].as_str().unwrap();
+            assert!(
+                requirement.starts_with('^') && !requirement.contains(','),
+                "{} limits {} to `{requirement}`",
+                package["name"],
+                dependency["name"]
+            );
+        }
     }
 }
 
