@@ -1,5 +1,6 @@
 Feature: Recording an attempt before any work
 
+  @acceptance
   Scenario: a crash just after recording an attempt counts as a failure
     Given the message M1
     And the worker is killed at attempt-recorded of M1 the first time

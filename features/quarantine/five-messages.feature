@@ -3,6 +3,7 @@ Feature: One poison message among five
   One worker processes five documents, one at a time. The third crashes the worker on every attempt.
   It must be quarantined at the attempt limit, and the others must complete without an operator.
 
+  @acceptance
   Scenario Outline: a poison message is quarantined at the attempt limit
     Given the messages M1 to M5
     And M3 is poison

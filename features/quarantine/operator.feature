@@ -7,6 +7,7 @@ Feature: Operator commands for quarantined jobs
     Given the messages M1 to M3
     And the worker is killed 3 times at processing of M2
 
+  @acceptance
   Scenario: a quarantined job can be inspected and is not replayed automatically
     When all messages are submitted
     Then M2 finished as quarantined

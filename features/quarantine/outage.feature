@@ -99,6 +99,7 @@ Feature: Outages of a shared dependency
     And M2 finished as quarantined
     And paused was reached 0 times
 
+  @acceptance
   Scenario Outline: several jobs that fail against the <dependency> in a row pause the fleet
     Given the messages M1 to M5
     And the <dependency> responds with <code>

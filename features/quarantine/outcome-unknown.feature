@@ -6,6 +6,7 @@ Feature: Crashes around a write to the partner
   Background:
     Given the messages M1 to M5
 
+  @acceptance
   Scenario: a crash after the request is sent quarantines the job without a second write
     Given the worker is killed at partner-sent of M3 the first time
     When all messages are submitted

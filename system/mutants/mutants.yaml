@@ -17,7 +17,10 @@ outbox-row-committed-separately:
 same-key-new-job:
   rules: [2]
   description: "Repeating an idempotency key creates a new job."
-  scenarios: ["submission: K10 a", "submission: a duplicated request creates one job"]
+  scenarios:
+    - "submission: K10 a"
+    - "submission: a duplicated request creates one job"
+    - "submission: K10 b"
 
 concurrent-submission-fails:
   rules: [2]
@@ -204,7 +207,10 @@ redelivery-treated-as-duplicate:
 finished-job-started-again:
   rules: [7]
   description: "A duplicate message restarts a finished job."
-  scenarios: ["attempts: a duplicate of a finished job is deleted without an attempt"]
+  scenarios:
+    - "attempts: a duplicate of a finished job is deleted without an attempt"
+    - "redelivery: a crash between commit and delete does not repeat the job"
+    - "publishing: each job completes once if the publisher is killed before marking its row"
 
 duplicate-not-deleted:
   rules: [7, 16]
@@ -247,6 +253,7 @@ crash-not-counted:
   description: "A crash with one message in flight does not count against that message."
   scenarios:
     - "five-messages: a harmless message is quarantined if its worker is killed on every attempt"
+    - "attempt-recorded-first: a crash just after recording an attempt counts as a failure"
 
 failures-counted-per-message:
   rules: [8]
@@ -492,6 +499,7 @@ write-repeated-after-crash:
   description: "The external write is repeated if the worker crashes after recording its intent."
   scenarios:
     - "outcome-unknown: a crash after the request is sent quarantines the job without a second write"
+    - "outcome-unknown: a crash before the request is sent also quarantines the job"
 
 unanswered-write-repeated:
   rules: [18]
