@@ -34,9 +34,9 @@ struct ScenarioLink {
 
 impl ScenarioLink {
     /// Finds the scenario that a match of `SCENARIO_LINK` names.
-    fn resolve(link: &Captures<'_>) -> Self {
-        let file = link["file"].to_owned();
-        let name = link["name"].replace("\\<", "<");
+    fn resolve(found: &Captures<'_>) -> Self {
+        let file = found["file"].to_owned();
+        let name = found["name"].replace("\\<", "<");
         let is_heading = |line: &str| {
             let heading = line.trim().split_once(": ");
             heading.is_some_and(|(keyword, text)| keyword.starts_with("Scenario") && text == name)
