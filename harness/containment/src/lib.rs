@@ -1,4 +1,4 @@
-//! Keeps the processes of a rehearsal from reaching anything outside it.
+//! Keeps the processes of a rehearsal from reaching or changing anything outside it.
 //!
 //! A seccomp filter makes the kernel stop each system call that names a network address, and ask the
 //! harness. The filter is inherited and cannot be removed, so it does not matter how a program is
@@ -14,6 +14,7 @@
 //! | `policy` | Decides where an address leads. It makes no system calls. |
 //! | `names` | Gives each host name a loopback address, and answers DNS queries. |
 //! | `scope` | Holds what the processes of one rehearsal share, and what they have been refused. |
+//! | `files` | Gives each rehearsal a view of the files, and has the kernel refuse all other writes. |
 //! | `container` | Has the program that installs the filter inside a container. |
 //! | `linux` | Installs the filter and carries out the decisions. |
 //!
@@ -24,6 +25,7 @@
 
 mod container;
 mod family;
+mod files;
 mod hooks;
 #[cfg(target_os = "linux")]
 mod linux;
@@ -35,6 +37,10 @@ mod unavailable;
 
 pub use container::{Helper, LAUNCHER, LaunchError};
 pub use family::{Family, Identify, Relative};
+pub use files::{
+    Change, Confinement, Layers, Refusal, RefusalCause, Sharing, Tree, View, Views, has_landlock,
+    is_tool_cache,
+};
 pub use hooks::{GoHooks, SocketWrite};
 #[cfg(target_os = "linux")]
 pub use linux::{check, contain_family, contain_launcher, contain_this_thread, needs_helper};

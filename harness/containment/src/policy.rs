@@ -13,9 +13,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 
 use rehearsal_core::endpoint::Endpoint;
 
+use crate::files::Confinement;
 use crate::hooks::GoHooks;
 use crate::machine::Machine;
 use crate::names::Names;
@@ -79,6 +81,10 @@ pub struct Table {
     pub observer: Option<SocketAddr>,
     /// Whether to note the files that a host process uses. That slows each `open` and `stat` down.
     pub notes_files: bool,
+    /// Where a host process may write. The supervisor records its writes there.
+    pub files: Option<Arc<Confinement>>,
+    /// Whether its process group is killed before it changes a file that a rehearsal could notice.
+    pub ends_at_write: bool,
     pub go_hooks: GoHooks,
 }
 
@@ -96,6 +102,8 @@ impl Table {
             is_isolated: false,
             observer: None,
             notes_files: false,
+            files: None,
+            ends_at_write: false,
             go_hooks: GoHooks::default(),
         }
     }

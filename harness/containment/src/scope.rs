@@ -186,9 +186,9 @@ impl Routes {
         self.scope.state().owned.containers.insert(ip);
     }
 
-    /// Returns routes in a new scope that resolve the same names, and lead nowhere.
+    /// Returns routes in a new scope that resolve the same names, and let a process affect nothing.
     #[must_use]
-    pub fn without_network(&self) -> Self {
+    pub fn without_effects(&self) -> Self {
         let entries = self
             .table
             .entries
@@ -196,6 +196,8 @@ impl Routes {
             .map(|(address, _)| (address.clone(), Target::Refused));
         Scope::new(Arc::clone(&self.scope.machine)).add(Table {
             entries: entries.collect(),
+            files: self.table.files.clone(),
+            ends_at_write: true,
             ..Table::new(&self.table.process)
         })
     }

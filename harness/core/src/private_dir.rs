@@ -116,6 +116,28 @@ pub fn create_output_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(PRIVATE).create(path)
 }
 
+/// Removes a file, or a directory with everything in it. Unlike [`fs::remove_dir_all`], this also removes
+/// directories that are not writable, such as Go's module cache. A missing path is not an error.
+pub fn remove_tree(path: &Path) -> io::Result<()> {
+    let remove = || {
+        if !fs::symlink_metadata(path)?.is_dir() {
+            return fs::remove_file(path);
+        }
+        if fs::remove_dir_all(path).is_ok() {
+            return Ok(());
+        }
+        fs::set_permissions(path, Permissions::from_mode(PRIVATE))?;
+        for entry in fs::read_dir(path)? {
+            remove_tree(&entry?.path())?;
+        }
+        fs::remove_dir(path)
+    };
+    match remove() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> PrivateDirError {
     let path = path.to_owned();
     move |source| PrivateDirError::Io { path, source }

@@ -33,8 +33,10 @@ pub enum Requirement {
     Node,
     /// Ruby and its Redis client.
     Ruby,
-    /// Permission to create PID namespaces.
+    /// Permission to create PID and mount namespaces.
     Namespaces,
+    /// A kernel with Landlock.
+    Landlock,
     /// Python and a package index, for the example systems written in Python.
     Packages,
 }
@@ -56,6 +58,7 @@ impl Requirement {
             Self::Node => "node",
             Self::Ruby => "ruby",
             Self::Namespaces => "namespaces",
+            Self::Landlock => "landlock",
             Self::Packages => "packages",
         }
     }
@@ -132,6 +135,12 @@ pub fn node() -> bool {
 /// Returns whether Ruby and its Redis client are installed. If not, reports the test as skipped.
 pub fn ruby() -> bool {
     Requirement::Ruby.is_met_by(Command::new("ruby").args(["-e", "require 'redis'"]))
+}
+
+/// Like [`ruby`], and also for Rails and Puma.
+pub fn rails() -> bool {
+    let script = "require 'redis'; require 'logger'; require 'rails'; require 'puma'";
+    Requirement::Ruby.is_met_by(Command::new("ruby").args(["-e", script]))
 }
 
 /// Returns whether `rabbitmq-server` is installed. If not, reports the test as skipped.

@@ -14,6 +14,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::address::{Address, UnixName};
 use super::inspector::{Inspector, Item};
+use crate::files::Tree;
 
 /// A range of the caller's memory.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +77,7 @@ impl Caller {
     }
 
     /// Reads a path. Returns `None` if it is empty, or the kernel will reject it.
-    pub(super) fn read_path(&self, start: u64) -> Option<PathBuf> {
+    fn read_path(&self, start: u64) -> Option<PathBuf> {
         let mut bytes = [0; libc::PATH_MAX as usize];
         // The read is short if the string is near the end of its mapping.
         let length = self.memory.read_at(&mut bytes, start).ok()?;
@@ -86,8 +87,20 @@ impl Caller {
         (!path.is_empty()).then(|| OsStr::from_bytes(path).into())
     }
 
+    /// Like [`Self::read_path`], but a relative path starts at the open `directory`.
+    pub(super) fn absolute_path(
+        &self,
+        directory: RawFd,
+        start: u64,
+    ) -> io::Result<Option<PathBuf>> {
+        Ok(match self.read_path(start) {
+            Some(path) if path.is_relative() => Some(self.directory(directory)?.join(path)),
+            path => path,
+        })
+    }
+
     /// Returns the path of an open directory, or of the working directory for `AT_FDCWD`.
-    pub(super) fn directory(&self, descriptor: RawFd) -> io::Result<PathBuf> {
+    fn directory(&self, descriptor: RawFd) -> io::Result<PathBuf> {
         match descriptor {
             libc::AT_FDCWD => fs::read_link(self.entry("cwd")),
             _ => fs::read_link(self.entry(&format!("fd/{descriptor}"))),
@@ -154,13 +167,11 @@ impl Caller {
                 });
             }
         };
-        let inside = self
-            .entry("root")
-            .join(path.strip_prefix("/").unwrap_or(&path));
-        let resolved = resolve_directory(&path);
+        let tree = Tree::new(self.entry("root"));
         Ok(UnixSocket {
-            exists: inside.exists(),
-            path: resolved.unwrap_or(path).to_string_lossy().into_owned(),
+            exists: tree.metadata(&tree.resolve(&path, true)).is_some(),
+            // This gives the path one spelling, both before and after its file exists.
+            path: tree.resolve(&path, false).to_string_lossy().into_owned(),
         })
     }
 
@@ -176,9 +187,4 @@ fn field(mut file: File, key: &str, radix: u32) -> io::Result<i32> {
     let text = String::from_utf8_lossy(&bytes);
     let value = text.lines().find_map(|line| line.strip_prefix(key));
     i32::from_str_radix(value.unwrap_or_default().trim(), radix).map_err(io::Error::other)
-}
-
-/// Gives a path one spelling, both before and after its file exists.
-fn resolve_directory(path: &Path) -> Option<PathBuf> {
-    Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?))
 }

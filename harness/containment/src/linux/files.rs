@@ -63,17 +63,14 @@ impl FileCall {
         request: &Request,
         caller: &Caller,
     ) -> io::Result<Option<(PathBuf, FileUse)>> {
-        let Some(mut path) = caller.read_path(request.arguments[self.path]) else {
+        let directory = if self.path == 0 {
+            libc::AT_FDCWD
+        } else {
+            request.int(0)
+        };
+        let Some(path) = caller.absolute_path(directory, request.arguments[self.path])? else {
             return Ok(None);
         };
-        if path.is_relative() {
-            let directory = if self.path == 0 {
-                libc::AT_FDCWD
-            } else {
-                request.int(0)
-            };
-            path = caller.directory(directory)?.join(path);
-        }
         let usage = if !self.opens {
             FileUse::Checked
         } else if request.int(self.path + 1) & libc::O_ACCMODE == libc::O_WRONLY {

@@ -10,6 +10,7 @@ use nix::libc::{self, c_int, c_long, seccomp_data, sock_filter};
 
 use super::files::FILE_CALLS;
 use super::sockets::Access;
+use super::writes::{Action, WRITE_FLAGS, write_calls};
 use crate::policy::Table;
 
 /// The `AUDIT_ARCH_*` value of this platform, from `linux/audit.h`.
@@ -23,6 +24,7 @@ const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
 /// Marks a call of the x32 interface, which has the architecture of x86-64 but other numbers.
 const X32_BIT: u32 = 0x4000_0000;
 const NOTIFY: u32 = libc::SECCOMP_RET_USER_NOTIF;
+const ANY: c_int = -1;
 
 /// A condition on a call. A number is the index of an argument.
 #[derive(Clone, Copy)]
@@ -41,7 +43,6 @@ const fn fail(error: Errno) -> u32 {
 /// Returns the action for each system call. The first rule that applies wins.
 fn rules(access: Access) -> Vec<(c_long, When, u32)> {
     use When::{Always, Equals, HasBits};
-    const ANY: c_int = -1;
     const UNSUPPORTED: u32 = fail(Errno::EOPNOTSUPP);
     let mut rules = vec![
         (libc::SYS_connect, Always, NOTIFY),
@@ -101,6 +102,17 @@ pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock
                 .iter()
                 .map(|call| (call.number, When::Always, NOTIFY)),
         );
+    }
+    if table.files.is_some() {
+        rules.extend(write_calls().map(|call| {
+            let when = match call.action {
+                Action::Open(flags) => When::HasBits(flags, WRITE_FLAGS),
+                // Without a path, the call touches an open file. That is gunicorn's heartbeat.
+                _ if call.number == libc::SYS_utimensat => When::HasBits(call.path, ANY),
+                _ => When::Always,
+            };
+            (call.number, when, NOTIFY)
+        }));
     }
     if table.go_hooks.on_write.is_some() && access == Access::Borrow {
         rules.push((libc::SYS_write, When::WithoutLibc, NOTIFY));

@@ -10,6 +10,7 @@ mod launcher;
 mod listener;
 mod sockets;
 mod supervisor;
+mod writes;
 
 use std::sync::mpsc;
 use std::{fs, io, thread};

@@ -7,12 +7,15 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::{io, thread};
 
 use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::{Pid, getpgid, getpgrp};
 use rehearsal_core::endpoint::Endpoint;
 use socket2::Socket;
 
@@ -23,6 +26,7 @@ use super::files::FileCall;
 use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
+use super::writes::{Write, WriteCall};
 use crate::family::Family;
 use crate::hooks::SocketWrite;
 use crate::policy::{Route, Transport};
@@ -121,11 +125,14 @@ impl Supervisor {
         files[0].revents().unwrap_or(PollFlags::empty())
     }
 
-    /// Handles one system call. File calls and the calls for Go hooks are only observed. A socket
+    /// Handles one system call. The calls for Go hooks are only observed. A socket
     /// call that the supervisor cannot inspect fails, so that it cannot bypass the routes.
     fn answer(&mut self, request: &Request) {
-        if let Some(call) = FileCall::of(request) {
-            return self.note_file(call, request);
+        let file_call = FileCall::of(request);
+        let write_call = WriteCall::of(request);
+        if file_call.is_some() || write_call.is_some() {
+            let reply = self.answer_file_call(file_call, write_call, request);
+            return self.shared.listener.reply(request, reply);
         }
         if matches!(request.call, libc::SYS_rt_sigaction | libc::SYS_write) {
             self.run_go_hook(request);
@@ -181,14 +188,55 @@ impl Supervisor {
         Some(())
     }
 
-    fn note_file(&self, call: &FileCall, request: &Request) {
-        let caller = Caller::open(request.thread, &self.inspector);
-        match caller.and_then(|caller| call.read(request, &caller)) {
-            Ok(Some((path, usage))) => self.shared.routes.record_file(path, usage),
-            Ok(None) => {}
-            Err(_) => self.shared.routes.record_unknown_file(),
+    fn answer_file_call(
+        &self,
+        file_call: Option<&FileCall>,
+        write_call: Option<&WriteCall>,
+        request: &Request,
+    ) -> Reply {
+        let routes = &self.shared.routes;
+        let table = routes.table();
+        let Ok(caller) = Caller::open(request.thread, &self.inspector) else {
+            routes.record_unknown_file();
+            // The kernel confines every other process.
+            return if table.ends_at_write {
+                Reply::Fail(Errno::EPERM)
+            } else {
+                Reply::Continue
+            };
+        };
+        match file_call
+            .filter(|_| table.notes_files)
+            .map(|call| call.read(request, &caller))
+        {
+            Some(Ok(Some((path, usage)))) => routes.record_file(path, usage),
+            Some(Err(_)) => routes.record_unknown_file(),
+            Some(Ok(None)) | None => {}
         }
-        self.shared.listener.reply(request, Reply::Continue);
+        let read = || write_call?.read(request, &caller, &table.files.as_ref()?.tree());
+        read().map_or(Reply::Continue, |write| self.answer_write(&write, request))
+    }
+
+    fn answer_write(&self, write: &Write, request: &Request) -> Reply {
+        let table = self.shared.routes.table();
+        // The thread of the harness that has started the process has its filter too.
+        let is_harness = Path::new(&format!("/proc/self/task/{}", request.thread)).exists();
+        let Some(files) = table.files.as_ref().filter(|_| !is_harness) else {
+            return Reply::Continue;
+        };
+        if !table.ends_at_write {
+            return write.answer(&table.process, files);
+        }
+        write.answer_provisionally(files).unwrap_or_else(|| {
+            // While the request is pending, its thread is alive and the ID is not that of another.
+            if let Ok(group) = getpgid(Some(Pid::from_raw(request.thread)))
+                && group != getpgrp()
+                && self.shared.listener.is_pending(request)
+            {
+                let _ = killpg(group, Signal::SIGKILL);
+            }
+            Reply::Fail(Errno::EACCES)
+        })
     }
 
     /// Returns the reply, or `None` if this thread has none to give.
@@ -340,10 +388,20 @@ impl Supervisor {
             Address::Unix(name) => {
                 let socket = caller.find_socket(&name, routes.table().is_isolated)?;
                 // If it exists, the call will fail, and the socket stays that of another server.
-                if !socket.exists {
-                    routes.record_socket(socket.path);
+                if socket.exists {
+                    return Ok(Reply::Continue);
                 }
-                return Ok(Reply::Continue);
+                let path = Path::new(&socket.path);
+                let files = routes
+                    .table()
+                    .files
+                    .as_ref()
+                    .filter(|_| matches!(name, UnixName::Path(_)));
+                let write = files.map(|files| Write::of_socket(path, &files.tree()));
+                routes.record_socket(socket.path);
+                return Ok(
+                    write.map_or(Reply::Continue, |write| self.answer_write(&write, request))
+                );
             }
             Address::Other => return Ok(Reply::Continue),
         };
