@@ -8,6 +8,34 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+/// The name of the store with the files of the manifest's directory.
+pub const PROJECT: &str = ".";
+/// Likewise for the home directory.
+pub const HOME: &str = "~";
+/// Likewise for `/tmp` and `TMPDIR`.
+pub const TEMPORARY: &str = "/tmp";
+/// Likewise for `${scratch}`.
+pub const SCRATCH: &str = "scratch";
+/// The names of the stores of [`StoreKind::Files`].
+pub const FILE_STORES: [&str; 4] = [PROJECT, HOME, TEMPORARY, SCRATCH];
+
+/// Returns whether `address` names a file or something in a file, as `./media/a.jpg` does.
+pub fn is_file_address(address: &str) -> bool {
+    let mut rests = FILE_STORES
+        .iter()
+        .filter_map(|store| address.strip_prefix(store));
+    rests.any(|rest| rest.starts_with('/'))
+}
+
+/// Returns the words by which a sentence refers to one of the [`FILE_STORES`].
+pub fn describe_file_store(name: &str) -> &str {
+    match name {
+        PROJECT => "the project",
+        HOME => "the home directory",
+        other => other,
+    }
+}
+
 /// The kinds of durable state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -29,9 +57,10 @@ pub enum StoreKind {
     /// An external service. Each request that had an effect is a record with the fields `method`,
     /// `path`, `query` and `body`.
     Requests,
-    /// The scratch directory. Each line of a text file is a record with the fields `path` and
-    /// `line`. Any other file is one record, whose `line` is a digest of its contents.
-    /// Unusual permissions are an additional record.
+    /// The changed files of one of the [`FILE_STORES`]. Each line of a text file is a record with the
+    /// fields `path` and `line`. Any other file is one record, whose `line` is a digest of its contents.
+    /// Unusual permissions are an additional record. A record without a `line` only says that a process
+    /// has opened the file for writing.
     Files,
     /// An object store. Each object is a record with the fields `path`, which starts with its bucket,
     /// `headers` and `body`. An unfinished upload has the `path` `.uploads`, and the field `object`.
@@ -43,8 +72,9 @@ pub enum StoreKind {
 pub struct Store {
     pub kind: StoreKind,
     /// The name by which `explore.ignore` refers to the store: `table`, `schema.table`,
-    /// `dependency/queue`, the name of a Redis or HTTP dependency, `pg_catalog` or `scratch`. If
-    /// there are several databases, the names of their stores start with `dependency:`.
+    /// `dependency/queue`, the name of a Redis or HTTP dependency, `pg_catalog` or one of the
+    /// [`FILE_STORES`]. If there are several databases, the names of their stores start with
+    /// `dependency:`. The name of a table in an SQLite file starts with the address of that file.
     pub name: String,
     /// The fields that identify a record, such as the columns of the primary key. Empty if records
     /// have no identity.
@@ -55,7 +85,7 @@ pub struct Store {
     /// that are unchanged since `prepare` are left out.
     pub records: Vec<Record>,
     /// The rows that `prepare` wrote and that have since been changed or deleted, with their
-    /// original values.
+    /// original values. For files, these are the lines that were there at the start.
     pub removed: Vec<Record>,
 }
 

@@ -1,7 +1,7 @@
 //! Runs an exploration: first the control runs, then one rehearsal per test.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -24,7 +24,6 @@ use crate::report::results::{OutcomeLog, Outcomes};
 use crate::run::tester::Tester;
 use crate::run::trial::{Inspection, Suspicion};
 use crate::system::clock::now;
-use crate::system::project_files::ProjectFiles;
 
 /// A progress event.
 #[derive(Debug)]
@@ -49,8 +48,6 @@ pub enum Progress<'a> {
     },
     /// A test has a wrong state, but is not over yet.
     Suspected(&'a Suspicion),
-    /// The system has left these paths in the project's directory, which all tests share.
-    LeftFiles(&'a BTreeSet<String>),
     /// A test has finished.
     Tested {
         outcome: &'a Outcome,
@@ -77,17 +74,11 @@ pub fn explore(
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
-    let files = ProjectFiles::list(&environment.manifest().root, &request.directory);
     let watched = Arc::clone(environment);
     let interrupt = &interrupt.or_when(move || watched.check_disks().is_err());
     let exploration = run(environment, request, done, interrupt, on_progress);
     environment.check_disks().map_err(RehearsalError::from)?;
-    // Such a file can also be the reason for an error.
-    let added = files.added();
-    if !added.is_empty() {
-        on_progress(Progress::LeftFiles(&added));
-    }
-    exploration
+    exploration.map_err(|error| error.after_refused_writes(&environment.file_access()))
 }
 
 fn run(
@@ -167,6 +158,7 @@ fn run(
     behavior
         .baseline
         .record_comparison(environment.manifest(), &mut plan.coverage);
+    plan.coverage.add_file_access(&environment.file_access());
     // Source lines cost another run for each kind, so only those with a finding get them.
     let failing: Vec<_> = findings(&plan, &run.outcomes)
         .iter()
@@ -216,6 +208,7 @@ fn make_plan(behavior: &Behavior, tester: &Tester) -> Result<TestPlan, ExploreEr
     baseline.record_comparison(manifest, &mut coverage);
     let uncompared = crate::plan::uncompared::find(manifest, flows, &coverage);
     coverage.gaps.extend(uncompared);
+    coverage.add_file_access(&context.environment.file_access());
     if baseline.has_unawaited_job {
         coverage.gaps.push(Gap::NotAwaited);
     }

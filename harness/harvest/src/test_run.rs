@@ -108,6 +108,8 @@ fn settings(manifest: &Manifest) -> Option<Value> {
             "protocol": dependency.protocol.key(),
             "queues": library.queues,
             "database": database.map(|database| database.protocol.key()),
+            "project": Path::new(".").join(&manifest.root).canonicalize().ok(),
+            "has_scratch": manifest.uses_scratch,
             "server": entry_point(manifest).map(ToString::to_string),
         }))
     })

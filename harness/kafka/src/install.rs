@@ -141,6 +141,7 @@ pub(crate) fn command(
         memory: None,
         namespace: false,
         routes: None,
+        files: None,
     }
 }
 

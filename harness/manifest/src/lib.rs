@@ -47,6 +47,7 @@ pub use sections::container::{Address, Container};
 pub use sections::dependencies::tls::{TlsOptions, Verification, read_certificates};
 pub use sections::dependencies::{Dependency, Provide, UsedPreset};
 pub use sections::explore::{Explore, JobList};
+pub use sections::files::Files;
 pub use sections::findings::{Findings, Level};
 pub use sections::limits::Limits;
 pub use sections::messages::{

@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rehearsal_core::rows::Tables;
+use rehearsal_core::state::is_file_address;
 use serde::{Deserialize, Serialize};
 
 /// The directory of the samples, beside the manifest.
@@ -32,7 +33,7 @@ pub struct Sample {
     pub message: Option<Message>,
     pub request: Option<Request>,
     pub tables: Tables,
-    /// The content of each file, by its path in `${scratch}`.
+    /// The content of each file, by its address, such as `./media/a.jpg`.
     pub files: BTreeMap<PathBuf, Content>,
 }
 
@@ -138,13 +139,13 @@ impl Sample {
         {
             return Err("`request.path` must start with `/`".to_owned());
         }
-        let escapes = |path: &&PathBuf| {
-            path.components()
-                .any(|part| !matches!(part, Component::Normal(_)))
+        let is_invalid = |path: &&PathBuf| {
+            !is_file_address(&path.to_string_lossy())
+                || path.components().any(|part| part == Component::ParentDir)
         };
-        match sample.files.keys().find(escapes) {
+        match sample.files.keys().find(is_invalid) {
             Some(path) => Err(format!(
-                "the file `{}` is outside the scratch directory",
+                "the file `{}` must start with `./`, `~/`, `/tmp/` or `scratch/`, and have no `..`",
                 path.display()
             )),
             None => Ok(sample),
@@ -212,9 +213,9 @@ mod tests {
             )
             .is_ok()
         };
-        assert!(is_valid("/orders", "media/a"));
-        assert!(!is_valid("@example.org/", "media/a"));
-        assert!(!is_valid("/orders", "media/../../a"));
+        assert!(is_valid("/orders", "./media/a"));
+        assert!(!is_valid("@example.org/", "./media/a"));
+        assert!(!is_valid("/orders", "./media/../../a"));
         assert!(!is_valid("/orders", "/etc/a"));
     }
 

@@ -8,6 +8,7 @@
 #include "stacks.h"
 
 #include <dirent.h>
+#include <linux/capability.h>
 #include <sched.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -17,6 +18,10 @@
 #define MIN_SAVING (250 * MILLISECOND)
 /* Each candidate costs the scout a copy of the pages that it then touches. */
 #define CANDIDATE_INTERVAL (60 * MILLISECOND)
+/* The output, the errors, the view and the Landlock rules of a copy. */
+#define MAX_DESCRIPTORS 4
+/* Older headers lack this number, which is the same on every platform. */
+#define LANDLOCK_RESTRICT_SELF 446
 
 typedef int audit_hook(const char *event, void *arguments, void *data);
 
@@ -103,38 +108,62 @@ static pid_t copy_process(void) {
     return copy;
 }
 
-static void redirect(int stream, const char *path, int flags) {
-    int file = open(path, flags);
-    if (file < 0 || dup2(file, stream) < 0) _exit(1);
+static void empty_input(void) {
+    int file = open("/dev/null", O_RDONLY);
+    if (file < 0 || dup2(file, STDIN_FILENO) < 0) _exit(1);
     close(file);
 }
 
 static const char *next_field(const char *field) { return field + strlen(field) + 1; }
 
-/* Python keeps its own copy of the variables, and may pass that to a child. A path of the library has no
- * quotes. */
-static void set_variable(const char *name, const char *path) {
-    setenv(name, path, true);
-    static char code[PATH_MAX + 64];
-    snprintf(code, sizeof code, "__import__('os').environ['%s'] = \"%s\"", name, path);
+/* Python keeps its own copy of the variables, and may pass that to a child. */
+static void set_variable(const char *name, const char *value) {
+    const char *old = getenv(name);
+    if (!*value || (old && !strcmp(old, value))) return;
+    setenv(name, value, true);
+    static char code[2 * PATH_MAX + 128];
+    /* Hexadecimal digits need no quoting. */
+    int length = snprintf(code, sizeof code, "__import__('os').environb[b'%s'] = bytes.fromhex('", name);
+    for (const char *byte = value; *byte; byte++) length += sprintf(code + length, "%02x", (unsigned char)*byte);
+    strcpy(code + length, "')");
     run_python(code);
 }
 
-static void join_rehearsal(const char *marker) {
-    const char *output = next_field(marker);
-    const char *errors = next_field(output);
-    const char *clock = next_field(errors);
+/* The scout has kept the capabilities for this, which the program must not have. */
+static bool enter_view(int view) {
+    static char directory[PATH_MAX];
+    if (!getcwd(directory, sizeof directory) || KERNEL(SYS_setns, view, CLONE_NEWNS) < 0 || chdir(directory) < 0) return false;
+    struct __user_cap_header_struct header = {_LINUX_CAPABILITY_VERSION_3, 0};
+    struct __user_cap_data_struct none[2] = {0};
+    return geteuid() == 0 || KERNEL(SYS_capset, (long)&header, (long)none) == 0;
+}
+
+static bool use_descriptor(char letter, int file) {
+    if (letter == 'v') return enter_view(file);
+    if (letter == 'l') return KERNEL(LANDLOCK_RESTRICT_SELF, file, 0) == 0;
+    return dup2(file, letter == 'o' ? STDOUT_FILENO : STDERR_FILENO) >= 0;
+}
+
+static void join_rehearsal(const char *marker, const int *files, size_t count) {
+    const char *clock = next_field(marker);
     const char *stacks = next_field(clock);
+    const char *temporary = next_field(stacks);
+    const char *letters = next_field(temporary);
     struct rlimit limit = {parse_number(marker), parse_number(marker)};
-    if (setrlimit(RLIMIT_RSS, &limit) < 0) _exit(1);
-    redirect(STDOUT_FILENO, output, O_WRONLY);
-    redirect(STDERR_FILENO, errors, O_WRONLY);
-    tell(getpid());
+    bool has_joined = strlen(letters) == count && setrlimit(RLIMIT_RSS, &limit) == 0;
+    for (size_t index = 0; has_joined && index < count; index++) {
+        has_joined = use_descriptor(letters[index], files[index]);
+        close(files[index]);
+    }
+    /* A copy that is not confined must not run. The harness then starts a fresh process. */
+    tell(has_joined ? getpid() : 0);
+    if (!has_joined) _exit(1);
     close(channel);
     follow_clock(clock);
     set_variable("REHEARSE_CLOCK", clock);
     record_stacks_in(stacks);
-    if (*stacks) set_variable("REHEARSE_STACKS", stacks);
+    set_variable("REHEARSE_STACKS", stacks);
+    set_variable("TMPDIR", temporary);
     /* Otherwise the first full collection writes to every object, which copies most of the memory. */
     run_python("__import__('gc').freeze()");
 }
@@ -142,12 +171,21 @@ static void join_rehearsal(const char *marker) {
 /* Returns only in a copy. */
 static void serve(void) {
     static char request[PATH_MAX];
-    while (KERNEL(SYS_read, channel, (long)request, sizeof request - 1) > 0) {
+    for (;;) {
+        union {
+            struct cmsghdr header;
+            char bytes[CMSG_SPACE(MAX_DESCRIPTORS * sizeof(int))];
+        } control;
+        struct iovec data = {request, sizeof request - 1};
+        struct msghdr message = {.msg_iov = &data, .msg_iovlen = 1, .msg_control = &control, .msg_controllen = sizeof control};
+        if (KERNEL(SYS_recvmsg, channel, (long)&message, MSG_CMSG_CLOEXEC) <= 0 || !message.msg_controllen) _exit(0);
+        const int *files = (const int *)CMSG_DATA(&control.header);
+        size_t count = (control.header.cmsg_len - CMSG_LEN(0)) / sizeof(int);
         pid_t copy = copy_process();
-        if (copy == 0) return join_rehearsal(request);
+        if (copy == 0) return join_rehearsal(request, files, count);
         if (copy < 0) tell(0);
+        for (size_t index = 0; index < count; index++) close(files[index]);
     }
-    _exit(0);
 }
 
 /* Scouting */
@@ -270,7 +308,7 @@ __attribute__((constructor)) static void start(void) {
     unsetenv("REHEARSE_SNAPSHOT");
     scout = getpid();
     channel = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
-    redirect(STDIN_FILENO, "/dev/null", O_RDONLY);
+    empty_input();
     inherited_files = count_open_files();
     scratch = getenv("REHEARSE_SCOUT_AVOIDS");
     if (add_hook) add_hook(on_audit_event, NULL);

@@ -15,12 +15,12 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus};
 use nix::unistd::{Pid, getpgid};
-use rehearsal_containment::{Routes, contain_this_thread};
+use rehearsal_containment::{Confinement, Routes, contain_this_thread};
 use rehearsal_core::redact::redactor;
 use tokio::sync::{oneshot, watch};
 
 use self::marker::Marker;
-use self::spawn::{Account, Isolation, Launch, reap};
+use self::spawn::{Account, Files, Isolation, Launch, reap};
 use crate::capture::LogPipe;
 use crate::exit::ExitOutcome;
 use crate::output::Logs;
@@ -58,6 +58,8 @@ pub struct ProcessSpec {
     /// Where the process and its descendants may connect. Without routes, they keep the whole
     /// network, which suits only a server of the harness or a `build` command.
     pub routes: Option<Routes>,
+    /// Where a host process and its descendants may write. Without it, they can change any file.
+    pub files: Option<Arc<Confinement>>,
 }
 
 impl ProcessSpec {
@@ -334,7 +336,8 @@ impl Child {
             program: spec.program.clone(),
             arguments: spec.arguments,
             variables,
-            directory: spec.directory.clone(),
+            // Entering a view changes the working directory.
+            directory: std::path::absolute(Path::new(".").join(&spec.directory)).map_err(failed)?,
             stdin: File::open("/dev/null").map_err(failed)?.into(),
             stdout,
             stderr,
@@ -342,6 +345,7 @@ impl Child {
             memory: spec.memory,
             marker: Some(marker),
             isolation,
+            files: spec.files.map_or(Files::Unconfined, Files::Confined),
         };
         let child = launch_watched(
             launch,

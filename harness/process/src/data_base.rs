@@ -26,6 +26,16 @@ pub fn default_bases() -> [PathBuf; 2] {
     [PathBuf::from(SHM_DIR), std::env::temp_dir()]
 }
 
+/// Returns the parent directories to try for the layers of file views, best first.
+pub fn layer_bases() -> Vec<PathBuf> {
+    // A small `/dev/shm` comes last, but may be the only file system of a container that is not an overlay.
+    let mut bases = vec![default_base(), "/var/tmp".into(), SHM_DIR.into()];
+    if bases[0] == bases[2] {
+        bases.pop();
+    }
+    bases
+}
+
 /// Returns the parent directories to try for the preloaded library, best first.
 pub fn library_bases() -> Vec<PathBuf> {
     let user = Uid::effective();

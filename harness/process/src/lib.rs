@@ -55,7 +55,7 @@ mod watchdog;
 pub use capture::flush_log;
 pub use child::spawn::{Account, add_to_run};
 pub use child::{Child, ProcessSpec, ProcessState, SignalError, StartError};
-pub use data_base::{default_base, default_bases, library_bases};
+pub use data_base::{default_base, default_bases, layer_bases, library_bases};
 pub use descendant::{Descendant, DescendantError};
 pub use disks::{DiskFull, Disks};
 pub use driver::{

@@ -1,42 +1,47 @@
 //! Starts Python and Ruby processes as copies of one that has already done its imports.
 //!
 //! A *scout* runs the command without any network. Whenever it has nothing open that copies could not
-//! share, it leaves a *candidate* behind. At its first connection or use of the scratch directory
-//! it exits, and the last candidate
-//! becomes the *snapshot*. `snapshot.c` in the `preload` crate is the other side.
+//! share, it leaves a *candidate* behind. It ends at its first connection, write or use of the scratch
+//! directory, and the last candidate becomes the *snapshot*.
+//! `snapshot.c` in the `preload` crate is the other side.
 //!
 //! | Sender | Message |
 //! |---|---|
 //! | scout | The PID of each candidate, and 0 when it is finished |
-//! | harness | The marker, standard output, standard error, clock and file for stacks of a copy, each ended by a null byte |
+//! | harness | The marker, clock, file for stacks and `TMPDIR` of a copy, and a letter for each descriptor that comes with the message. A null byte ends each field. |
 //! | copy | Its PID, or 0 from the snapshot if there is no copy |
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::os::fd::AsRawFd as _;
+use std::io::{self, BufRead as _, BufReader, IoSlice, Read as _};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use nix::unistd::{Pid, setpgid};
 use rehearsal_containment::{Family, Relative, Routes, contain_family};
 
-use crate::Registry;
 use crate::child::marker::Marker;
-use crate::child::spawn::{Isolation, Launch, reap};
+use crate::child::spawn::{Files, Isolation, Launch, reap};
 use crate::child::{Child, ProcessSpec, StartError};
 use crate::variables::Variables;
+use crate::{Registry, kernel};
 
 const INTERPRETERS: [&str; 2] = ["python", "ruby"];
 /// The variable that tells a scout the path of the scratch directory.
 pub const SCRATCH_VARIABLE: &str = "REHEARSE_SCOUT_AVOIDS";
 const CLOCK: &str = "REHEARSE_CLOCK";
 const STACKS: &str = "REHEARSE_STACKS";
+/// Without views, each rehearsal has its own value.
+const TMPDIR: &str = "TMPDIR";
 /// The variables with this prefix are the harness's own, and differ for each process.
 const OWN_PREFIX: &str = "REHEARSE_";
 /// A scout that leaves no candidate for this long sleeps, or can no longer be copied.
@@ -130,7 +135,7 @@ impl Drop for Snapshots {
 
 fn key(name: String, launch: &Launch) -> Key {
     let mut variables = launch.variables.clone();
-    variables.retain(|name, _| !name.to_string_lossy().starts_with(OWN_PREFIX));
+    variables.retain(|name, _| name != TMPDIR && !name.to_string_lossy().starts_with(OWN_PREFIX));
     (
         name,
         launch.program.clone(),
@@ -183,7 +188,7 @@ impl Snapshot {
         variables.insert("REHEARSE_SNAPSHOT".into(), Pid::this().to_string().into());
         // Python finds out at its start whether it can seek in its output, and a copy gets a pipe.
         let (mut output, writer) = io::pipe()?;
-        let writer = File::from(std::os::fd::OwnedFd::from(writer));
+        let writer = File::from(OwnedFd::from(writer));
         let scout = Launch {
             program: launch.program.clone(),
             arguments: launch.arguments.clone(),
@@ -196,9 +201,13 @@ impl Snapshot {
             memory: launch.memory,
             marker: launch.marker.map(Marker::highest),
             isolation: Isolation::Group,
+            files: match &launch.files {
+                Files::Confined(files) => Files::Provisional(Arc::clone(files)),
+                other => other.clone(),
+            },
         };
         thread::Builder::new().spawn(move || io::copy(&mut output, &mut io::sink()))?;
-        let routes = routes.without_network();
+        let routes = routes.without_effects();
         let (sender, result) = mpsc::channel();
         // This thread becomes the parent of all copies, which are killed if it exits.
         thread::Builder::new()
@@ -234,27 +243,46 @@ impl Snapshot {
         let _ = ended.recv();
     }
 
-    /// Asks the snapshot for a copy with the marker, output and clock of `launch`. Returns `None`
+    /// Asks the snapshot for a copy with the marker, output, clock and files of `launch`. Returns `None`
     /// if no copy was made.
     fn copy(&self, launch: &Launch, routes: &Routes, clock: &OsStr) -> Option<(Pid, Relative)> {
         let marker = launch.marker?.number();
         let relative = self.family.add(marker, routes.clone());
-        let path = |file: &File| format!("/proc/{}/fd/{}", Pid::this(), file.as_raw_fd());
-        let stacks = launch
-            .variables
-            .get(OsStr::new(STACKS))
-            .cloned()
-            .unwrap_or_default();
+        let variable = |name: &str| {
+            let value = launch.variables.get(OsStr::new(name));
+            value.map(OsString::as_os_str).unwrap_or_default().display()
+        };
+        let [view, rules] = match &launch.files {
+            Files::Confined(files) => files.handles(),
+            Files::Unconfined | Files::Provisional(_) => [None, None],
+        };
+        let (letters, descriptors): (String, Vec<RawFd>) = [
+            ('o', Some(launch.stdout.as_fd())),
+            ('e', Some(launch.stderr.as_fd())),
+            ('v', view),
+            ('l', rules),
+        ]
+        .into_iter()
+        .filter_map(|(letter, file)| Some((letter, file?.as_raw_fd())))
+        .unzip();
         let request = format!(
-            "{marker}\0{}\0{}\0{}\0{}\0",
-            path(&launch.stdout),
-            path(&launch.stderr),
+            "{marker}\0{}\0{}\0{}\0{letters}\0",
             clock.display(),
-            stacks.display()
+            variable(STACKS),
+            variable(TMPDIR)
         );
         let mut slot = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
         let mut channel = slot.take()?;
-        channel.write_all(request.as_bytes()).ok()?;
+        let data = [IoSlice::new(request.as_bytes())];
+        let control = [ControlMessage::ScmRights(&descriptors)];
+        sendmsg::<()>(
+            channel.as_raw_fd(),
+            &data,
+            &control,
+            MsgFlags::empty(),
+            None,
+        )
+        .ok()?;
         let pid = read_pid(&mut channel)?;
         *slot = Some(channel);
         Some((pid, relative))
@@ -264,7 +292,10 @@ impl Snapshot {
 /// Waits for the end of the `scout`, and discards all its candidates but one.
 fn last_candidate(channel: &mut UnixStream, scout: Pid) -> Option<Pid> {
     let mut last = None;
-    while let Some(candidate) = read_pid(channel) {
+    let exit = kernel::open_process(scout).ok();
+    while has_message(channel, exit.as_ref())
+        && let Some(candidate) = read_pid(channel)
+    {
         // The scout's process group is killed below. Move the candidate to its own group here,
         // because it may not have run yet.
         let _ = setpgid(candidate, candidate);
@@ -274,6 +305,19 @@ fn last_candidate(channel: &mut UnixStream, scout: Pid) -> Option<Pid> {
     }
     let _ = killpg(scout, Signal::SIGKILL);
     last
+}
+
+/// Waits for a message. A killed scout sends none, and its candidates keep the channel open.
+fn has_message(channel: &UnixStream, exit: Option<&OwnedFd>) -> bool {
+    let files = [channel.as_fd()]
+        .into_iter()
+        .chain(exit.map(OwnedFd::as_fd));
+    let mut files: Vec<_> = files
+        .map(|file| PollFd::new(file, PollFlags::POLLIN))
+        .collect();
+    let timeout = PollTimeout::try_from(MAX_SILENCE).unwrap_or(PollTimeout::MAX);
+    while poll(&mut files, timeout) == Err(Errno::EINTR) {}
+    files[0].any() == Some(true)
 }
 
 fn discard(candidate: Pid) {
@@ -294,6 +338,8 @@ fn read_pid(channel: &mut UnixStream) -> Option<Pid> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
     use super::*;
 
     #[test]

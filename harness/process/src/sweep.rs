@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use rehearsal_core::ids::RunId;
-use rehearsal_core::private_dir::PrivateDir;
+use rehearsal_core::private_dir::{PrivateDir, remove_tree};
 
 use crate::child::marker::Marker;
 use crate::registry::{HARNESS_FILE, HarnessIdentity, LEFTOVERS_FILE, Leftover, belongs_to_run};
@@ -158,8 +158,7 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
         }
     }
     if swept.problems.is_empty()
-        && let Err(error) = fs::remove_dir_all(directory)
-        && error.kind() != io::ErrorKind::NotFound
+        && let Err(error) = remove_tree(directory)
     {
         swept
             .problems
@@ -379,9 +378,8 @@ fn remove(path: &Path, record: &Path, swept: &mut SweptRun) {
         ));
         return;
     }
-    match fs::remove_dir_all(path) {
+    match remove_tree(path) {
         Ok(()) => swept.removed.push(path.to_owned()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => swept
             .problems
             .push(format!("cannot remove {}: {error}", path.display())),

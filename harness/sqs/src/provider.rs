@@ -112,6 +112,7 @@ fn server_spec(context: &ServerContext<'_>, port: u16) -> ProcessSpec {
         memory: None,
         namespace: false,
         routes: None,
+        files: None,
     }
 }
 

@@ -271,6 +271,7 @@ impl Setup {
             memory: None,
             namespace: false,
             routes: None,
+            files: None,
         };
         let readiness = move |_: &Child| readiness::listening(loopback(port));
         Ok(ServerProcess::start(spec, &self.registry, START_TIMEOUT, readiness).await?)

@@ -7,7 +7,9 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use clap::Args;
-use rehearsal_core::text::plural;
+use rehearsal_core::redact::printable;
+use rehearsal_core::state::describe_file_store;
+use rehearsal_core::text::{plural, short_list};
 use rehearsal_engine::rehearsal::RehearsalInfo;
 use rehearsal_explore::{Replay, Request};
 use rehearsal_gherkin::{RunInfo, RunOptions, new_run_id};
@@ -296,15 +298,31 @@ fn replay_round(
             ));
             replays.push(replay);
         };
-        rehearsal_explore::replay(environment, &request, names, &interrupt, &mut on_replay).map_err(
-            |error| {
-                if interrupt.is_raised() {
-                    interrupted()
-                } else {
-                    to_command_error(&error, VerboseArgument::default().sql())
-                }
-            },
-        )
+        let replayed =
+            rehearsal_explore::replay(environment, &request, names, &interrupt, &mut on_replay);
+        let directories = replays.iter().flat_map(|replay| &replay.directories);
+        let directories: BTreeSet<_> = directories.map(|path| describe_file_store(path)).collect();
+        if !directories.is_empty() {
+            let list = printable(&short_list(directories));
+            console.print(&format!(
+                "jobs changed their own copies of the files in {list}\n"
+            ));
+        }
+        for warning in environment
+            .file_access()
+            .warnings()
+            .iter()
+            .filter(|_| replayed.is_ok())
+        {
+            console.print(&format!("? {}\n", printable(warning)));
+        }
+        replayed.map_err(|error| {
+            if interrupt.is_raised() {
+                interrupted()
+            } else {
+                to_command_error(&error, VerboseArgument::default().sql())
+            }
+        })
     })?
     .ok_or_else(interrupted)?;
     Ok((replays, registered))

@@ -161,6 +161,11 @@ fn with_statement_in_controls(statement: &str) -> Option<System> {
     known = "#
     );
     system.edit("worker.py", "    known = ", &code);
+    system.edit(
+        "rehearsal.yaml",
+        "processes:",
+        "files: { allow: [.] }\nprocesses:",
+    );
     Some(system)
 }
 
@@ -655,6 +660,11 @@ fn prepare_cache_is_used_only_while_valid() {
         "rehearsal.yaml",
         "migrate]",
         "migrate]\n    inputs: ['*.sql']",
+    );
+    system.edit(
+        "rehearsal.yaml",
+        "processes:",
+        "files: { allow: [.] }\nprocesses:",
     );
     expect_prepared(1, &["run"]);
     let printed = expect_prepared(1, &["explore", "--fault", "restart"]);

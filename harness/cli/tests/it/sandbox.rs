@@ -24,6 +24,7 @@ operator:
 messages:
   submit: { queue: queue/jobs, body: { id: "${message.key}" } }
 limits: { observe: 0s }
+files: { allow: [.] }
 "#;
 
 /// Makes one call, because a scenario without calls is inconclusive.

@@ -92,7 +92,7 @@ impl BacklogProbe {
             fixed_port: None,
             values: &values,
         };
-        let spec = ProcessSpec {
+        let mut spec = ProcessSpec {
             name: "backlog".to_owned(),
             program: PathBuf::from(words.next().expect("a command has a program")),
             arguments: words.map(OsString::from).collect(),
@@ -104,8 +104,10 @@ impl BacklogProbe {
             account: None,
             memory: None,
             namespace: false,
-            routes: self.dependencies.redirects.routes("backlog", &member),
+            routes: None,
+            files: None,
         };
+        self.dependencies.redirects.contain(&member, &mut spec);
         let child = Child::start(spec, self.environment.registry())
             .await
             .map_err(ProcessError::from)?;

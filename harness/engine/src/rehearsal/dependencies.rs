@@ -24,8 +24,8 @@ use rehearsal_proxy::dependency::{
 use serde_json::Value;
 
 use super::external_requests::ExternalRequests;
+use super::files::Files;
 use super::network::{Member, NetworkError, Redirects};
-use super::scratch::Scratch;
 use crate::encryption::Encryption;
 use crate::servers::ProvisionedDependency;
 
@@ -96,8 +96,7 @@ pub(super) struct Dependencies {
     pub(super) encryption: Arc<Encryption>,
     pub(super) redirects: Redirects,
     pub(super) requests: ExternalRequests,
-    /// `None` if the manifest does not use `${scratch}`.
-    pub(super) scratch: Option<Scratch>,
+    pub(super) files: Arc<Files>,
     /// The time that the servers and the processes see.
     pub(super) time: Time,
 }
@@ -131,11 +130,9 @@ impl Dependencies {
         spec: &mut ProcessSpec,
         mut settings: ContainerSettings,
     ) -> Result<ContainerSettings, NetworkError> {
-        settings.shared.extend(
-            self.scratch
-                .as_ref()
-                .map(|scratch| scratch.path().to_owned()),
-        );
+        settings
+            .shared
+            .extend(self.files.scratch().map(ToOwned::to_owned));
         settings
             .shared
             .extend(self.time.clock().map(|clock| clock.table_file().to_owned()));
@@ -149,8 +146,8 @@ impl Dependencies {
         for (name, provided) in &self.provided {
             errors.extend(provided.release(name).await);
         }
-        if let Some(Err(error)) = self.scratch.as_ref().map(Scratch::remove) {
-            errors.push(format!("cannot remove the scratch directory: {error}"));
+        if let Err(error) = self.files.discard() {
+            errors.push(format!("cannot remove the files of the rehearsal: {error}"));
         }
         errors
     }
@@ -269,9 +266,9 @@ impl Dependencies {
     pub(super) async fn load(&self, sample: &SubmitSample) -> Result<(), LoadError> {
         let content =
             Sample::read(&sample.path).map_err(|error| LoadError::Failed(error.to_string()))?;
-        if let Some(scratch) = &self.scratch {
-            scratch
-                .load(&content.files)
+        if !content.files.is_empty() {
+            let loaded = self.files.load(&content.files).await;
+            loaded
                 .map_err(|error| LoadError::Failed(format!("cannot write its files: {error}")))?;
         }
         match self.main_database() {

@@ -57,8 +57,11 @@ pub enum RehearsalError {
         refusals: Vec<String>,
         error: Box<Self>,
     },
-    #[error("cannot read the scratch directory: {0}")]
-    Scratch(std::io::Error),
+    /// A process did not start after the harness had refused a write, which is the likely cause.
+    #[error("{refusals}\n{error}")]
+    RefusedWrites { refusals: String, error: Box<Self> },
+    #[error("cannot read the changed files: {0}")]
+    Files(std::io::Error),
     #[error("cannot start a thread to run the scenario: {0}")]
     Thread(std::io::Error),
     #[error("cannot start the stub for `{dependency}`: {source}")]

@@ -20,6 +20,7 @@ mod dependencies;
 mod environment;
 mod error;
 mod external_requests;
+mod files;
 mod forwarders;
 mod idle;
 mod idle_report;
@@ -37,7 +38,6 @@ mod processes;
 mod progress;
 mod queue_admin;
 mod resources;
-mod scratch;
 mod services;
 mod settling;
 mod snapshot;
@@ -95,7 +95,7 @@ pub use coordinator::{
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
-
+pub use files::{FileAccess, FilesError, RefusedWrite};
 pub use network::{NetworkError, Sighting, read_sightings};
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
 pub use observer::{Observer, RejectionCause};
@@ -398,7 +398,9 @@ impl Rehearsal {
             })
             .collect();
         let starting = self.processes.start_all(instances);
-        Ok(self.wait_until_ready(starting).await?)
+        self.wait_until_ready(starting).await?;
+        self.dependencies.files.end_startup();
+        Ok(())
     }
 
     pub fn timekeeper(&self) -> &Timekeeper {
@@ -496,11 +498,6 @@ impl Rehearsal {
     /// # Errors
     /// Fails if the database or a file cannot be read.
     pub async fn dump(&self) -> Result<Sample, RehearsalError> {
-        let files = self
-            .dependencies
-            .scratch
-            .as_ref()
-            .map(scratch::Scratch::dump);
         let time = self
             .dependencies
             .time
@@ -509,10 +506,11 @@ impl Rehearsal {
         Ok(Sample {
             version: sample::VERSION,
             time: time.ok().map(|time| time.as_secs().cast_signed()),
-            files: files
-                .transpose()
-                .map_err(RehearsalError::Scratch)?
-                .unwrap_or_default(),
+            files: self
+                .dependencies
+                .files
+                .dump()
+                .map_err(RehearsalError::Files)?,
             tables: self.dependencies.dump().await?,
             ..Sample::default()
         })
@@ -594,12 +592,24 @@ impl Rehearsal {
         self.dependencies.redirects.warnings()
     }
 
-    /// Adds the likely cause to a startup error: the refused connections, or else a preset that
-    /// contradicts the calls.
+    /// Returns the writes that were refused, or that have changed real files.
+    pub fn file_access(&self) -> FileAccess {
+        self.dependencies.files.access()
+    }
+
+    /// Adds the likely cause to an error at startup: the refused connections, the refused
+    /// writes, or else a preset that contradicts the calls.
     fn explain(&self, error: RehearsalError) -> RehearsalError {
         let refusals = self.refusals();
         if !refusals.is_empty() {
             return error.after(&refusals);
+        }
+        let writes = self.file_access().describe_refusals();
+        if !writes.is_empty() {
+            return RehearsalError::RefusedWrites {
+                refusals: writes.join("\n"),
+                error: Box::new(error),
+            };
         }
         match self.preset_mismatches().pop() {
             Some(mismatch) => RehearsalError::Preset {

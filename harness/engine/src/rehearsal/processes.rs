@@ -348,7 +348,15 @@ impl Processes {
 
     /// Saves the classes that each running JVM has loaded in the start cache, if there is one.
     pub(super) async fn save_classes(&self) {
-        let Some(cache) = self.0.dependencies.redirects.start_cache() else {
+        // A JVM takes the request through a socket in `/tmp`.
+        let can_ask = self.0.dependencies.files.has_usual_temporary();
+        let Some(cache) = self
+            .0
+            .dependencies
+            .redirects
+            .start_cache()
+            .filter(|_| can_ask)
+        else {
             return;
         };
         let running: Vec<_> = locked(&self.0.slots)
@@ -805,12 +813,14 @@ impl Processes {
         // The process can make a call before `start` returns, and the calls of an unregistered
         // process are dropped.
         coordinator.processes().register(&incarnation, &wiring.gate);
-        let may_fork = placement.is_host() && can_be_copied(process);
+        // A copy would not notice a file that its predecessor has left, such as the marker of a job.
+        let may_miss_files = incarnation.start > 1 && self.0.dependencies.files.has_changed();
+        let may_fork = placement.is_host() && can_be_copied(process) && !may_miss_files;
         let started = match self.0.snapshots.as_ref().filter(|_| may_fork) {
             Some(choice) => {
-                if let Some(scratch) = &self.0.dependencies.scratch {
+                if let Some(scratch) = self.0.dependencies.files.scratch() {
                     spec.environment
-                        .insert(SCRATCH_VARIABLE.into(), scratch.path().into());
+                        .insert(SCRATCH_VARIABLE.into(), scratch.into());
                 }
                 let (snapshots, name) = choice.choose(&incarnation);
                 snapshots.start(name, spec).await

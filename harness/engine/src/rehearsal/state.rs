@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use rehearsal_core::redact::{Source, redactor};
-use rehearsal_core::state::{Store, StoreKind};
+use rehearsal_core::state::{SCRATCH, Store, StoreKind};
 
 use super::dependencies::{Dependencies, DependencyError};
 use super::error::RehearsalError;
-use super::scratch;
 
 /// The least time that one dependency may take. A suspended server never responds.
 const MIN_READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,9 +46,16 @@ pub(super) async fn read(
         });
     let mut stores: Vec<Store> = try_join_all(reads).await?.into_iter().flatten().collect();
     stores.extend(dependencies.requests.stores());
-    if let Some(scratch) = &dependencies.scratch {
-        stores.push(scratch.read().await.map_err(RehearsalError::Scratch)?);
-    }
+    let files = dependencies
+        .files
+        .read()
+        .await
+        .map_err(RehearsalError::Files)?;
+    files
+        .iter()
+        .filter(|store| store.kind == StoreKind::Table)
+        .for_each(register_sensitive);
+    stores.extend(files);
     Ok(stores)
 }
 
@@ -64,10 +70,8 @@ pub(super) fn addresses(dependencies: &Dependencies) -> Vec<(String, String)> {
             addresses.extend(urls.map(|(part, url)| (format!("{name}.{part}"), url)));
         }
     }
-    let directory = dependencies.scratch.as_ref();
-    addresses.extend(
-        directory.map(|directory| (scratch::NAME.to_owned(), directory.placeholder_value())),
-    );
+    let directory = dependencies.files.scratch();
+    addresses.extend(directory.map(|path| (SCRATCH.to_owned(), path.display().to_string())));
     addresses
 }
 
@@ -76,7 +80,7 @@ pub(super) fn addresses(dependencies: &Dependencies) -> Vec<(String, String)> {
 fn register_sensitive(table: &Store) {
     for name in redactor().names(Source::Column) {
         let (owner, column) = name.rsplit_once('.').unwrap_or((&table.name, &name));
-        if owner.rsplit('.').next() != table.name.rsplit('.').next() {
+        if owner.rsplit(['.', '/']).next() != table.name.rsplit(['.', '/']).next() {
             continue;
         }
         let rows = table.records.iter().chain(&table.removed);

@@ -243,6 +243,7 @@ impl Wiring {
             memory: None,
             namespace: false,
             routes: None,
+            files: None,
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use rehearsal_core::state::StoreKind;
+use rehearsal_core::state::{StoreKind, describe_file_store};
 use rehearsal_core::text::plural;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -203,7 +203,11 @@ impl fmt::Display for Difference {
             DifferenceKind::Changed => "changed",
             DifferenceKind::MissingExpiry => "no expiry on",
         };
-        write!(f, "{store} {}: {kind} {noun}", self.store)?;
+        write!(
+            f,
+            "{store} {}: {kind} {noun}",
+            describe_file_store(&self.store)
+        )?;
         if !self.record.is_empty() {
             write!(f, " ({})", self.record)?;
         }

@@ -102,6 +102,8 @@ pub(crate) struct Comparison {
     pub(crate) differences: Vec<Difference>,
     /// The differences in keys that expire. Such a key is a cache or a lock.
     pub(crate) notes: Vec<Difference>,
+    /// The temporary files that only the test has left. A killed process cannot remove its own.
+    pub(crate) litter: BTreeSet<String>,
     /// Whether the test has a record that neither an idle system nor a fault-free run has. Such a
     /// record may be work that the system has yet to do.
     pub(crate) has_leftovers: bool,
@@ -207,6 +209,15 @@ impl Expected {
         items.retain(|record| {
             examples(record).next().is_some() || !self.filter.is_registration(record, actual)
         });
+        let is_litter = |item: &mut Item| {
+            let mut templates = self.templates.iter();
+            self.filter.is_temporary(item)
+                && !templates.any(|template| template.is_version(item, period))
+        };
+        let litter = items.extract_if(.., is_litter);
+        let litter = litter
+            .map(|item| skeleton_address(&item.address(), &item.store))
+            .collect();
         let has_changed = !items.is_empty() || !lost.is_empty();
         let unconsumed = subtract(&self.consumed, &lost);
         // These items should be gone. Add them to the comparison, although they have not changed.
@@ -255,6 +266,7 @@ impl Expected {
         Comparison {
             differences,
             notes,
+            litter,
             is_reordered: matching.is_reordered(period),
             has_leftovers: !leftovers.is_empty(),
             is_untouched: !has_changed && extra_keys.is_empty(),

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use regex::Regex;
+use rehearsal_core::state::{StoreKind, TEMPORARY, is_file_address};
 use serde_json::Value;
 
+use super::files::FileBookkeeping;
 use super::item::{Item, Period, State, StoreId, prepared_rows, subtract, text};
 use super::pattern::{Pattern, skeleton};
 
@@ -15,6 +17,7 @@ use super::pattern::{Pattern, skeleton};
 pub(crate) struct Filter {
     /// The entries of `explore.ignore`, compiled to match addresses.
     ignored: Vec<Regex>,
+    files: FileBookkeeping,
     /// Records that an idle system creates or deletes, such as a row for each running worker.
     transient: Vec<Shape>,
     /// The leaves that an idle system changes in a record that it keeps, such as a heartbeat. The
@@ -42,6 +45,7 @@ impl Filter {
     /// nothing but restart. `worked` has the state after each workload, and is not empty.
     pub(crate) fn new(
         ignore: &[String],
+        files: FileBookkeeping,
         idle: &[State],
         restarted: &[State],
         worked: &[&State],
@@ -51,6 +55,7 @@ impl Filter {
         let all_items = |state: &State| {
             let mut items = state.items_with(&prepared);
             items.extend(state.expiring.iter().cloned());
+            items.retain(|item| !is_bookkeeping_file(&files, item));
             items
         };
         let runs: Vec<Vec<Item>> = idle.iter().chain(restarted).map(all_items).collect();
@@ -65,6 +70,7 @@ impl Filter {
         }
         let mut filter = Self {
             ignored: ignore.iter().map(|entry| compile(entry)).collect(),
+            files,
             ..Self::default()
         };
         let mut transient = Vec::new();
@@ -149,6 +155,7 @@ impl Filter {
         };
         let kept = items
             .iter()
+            .filter(|item| !is_bookkeeping_file(&self.files, item))
             .filter(|item| !self.ignores(&item.address()) && !is_transient(item));
         kept.map(|item| {
             let volatile = self.volatile.get(&identity(item));
@@ -165,6 +172,33 @@ impl Filter {
     /// Returns whether `explore.ignore` covers an address.
     pub(crate) fn ignores(&self, address: &str) -> bool {
         self.ignored.iter().any(|entry| entry.is_match(address))
+    }
+
+    /// Returns whether a write to the file at `address` can be the effect of a job.
+    pub(crate) fn compares_file(&self, address: &str) -> bool {
+        self.files.find(address).is_none() && !self.ignores(address)
+    }
+
+    /// Returns whether `state` differs from an idle system in a file that is compared.
+    pub(crate) fn has_files(&self, state: &State) -> bool {
+        self.changes(state)
+            .iter()
+            .flatten()
+            .any(|item| item.store.is_in_files())
+    }
+
+    /// Returns whether `item` is in a temporary file that the manifest does not ask to compare.
+    pub(super) fn is_temporary(&self, item: &Item) -> bool {
+        item.store.name == TEMPORARY && !self.files.is_requested(&item.address())
+    }
+
+    /// Returns the names of the files in `state` that are bookkeeping.
+    pub(crate) fn bookkeeping_files(&self, state: &State) -> BTreeSet<String> {
+        let files = state.files();
+        let names = files.iter().filter(|address| !self.ignores(address));
+        names
+            .filter_map(|address| Some(self.files.find(address)?.to_owned()))
+            .collect()
     }
 
     /// Returns the filtered items of a system that has done no work.
@@ -213,7 +247,9 @@ impl Filter {
         // column or inside a store without columns, such as a Redis key.
         let is_unknown = |entry: &&String| {
             let pattern = compile(entry);
-            !names.iter().any(|name| pattern.is_match(name))
+            // The stores of files depend on the machine.
+            !is_file_address(entry)
+                && !names.iter().any(|name| pattern.is_match(name))
                 && !prefixes.iter().any(|prefix| prefix.is_match(entry))
         };
         (ignore.iter().filter(is_unknown).collect(), names)
@@ -227,6 +263,10 @@ impl Shape {
             && self.patterns.keys().eq(item.leaves.keys())
             && leaves.all(|(pattern, value)| pattern.matches(value, period).is_some())
     }
+}
+
+fn is_bookkeeping_file(files: &FileBookkeeping, item: &Item) -> bool {
+    item.store.kind == StoreKind::Files && files.find(&item.address()).is_some()
 }
 
 /// Replaces the IDs in an address with `*`, so that the result holds in every run.
@@ -251,7 +291,7 @@ pub(crate) fn covers(entry: &str, address: &str) -> bool {
 
 /// Compiles an entry of `explore.ignore`. The entry covers the address that it names and everything
 /// inside. `*` matches any text.
-fn compile(entry: &str) -> Regex {
+pub(super) fn compile(entry: &str) -> Regex {
     let pattern = regex::escape(entry).replace(r"\*", ".*");
     Regex::new(&format!(r"(?s)^{pattern}(?:$|[./\[])")).expect("the entry is escaped")
 }

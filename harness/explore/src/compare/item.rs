@@ -3,12 +3,12 @@
 //!
 //! A `State` holds all items of a deployment at one moment, and the `Period` in which it ran.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rehearsal_core::state::{Record, Store, StoreKind};
+use rehearsal_core::state::{Record, Store, StoreKind, is_file_address};
 use serde_json::Value;
 
 use super::pattern::words;
@@ -96,6 +96,8 @@ pub(crate) struct State {
     pub(super) initial: Vec<Item>,
     /// The longest remaining lifetime of each key in `expiring`.
     pub(super) lifetimes: BTreeMap<String, Duration>,
+    /// The addresses of the files that were opened for writing, even if they are unchanged or gone.
+    pub(crate) written: BTreeSet<String>,
     /// The time from the start of the deployment until the state was read.
     pub(super) period: Period,
 }
@@ -115,6 +117,7 @@ impl State {
             removed: Vec::new(),
             initial: Vec::new(),
             lifetimes: BTreeMap::new(),
+            written: BTreeSet::new(),
             period: Period {
                 range: seconds(started)..=seconds(now),
                 silences: Vec::new(),
@@ -134,6 +137,9 @@ impl State {
             for record in store.records {
                 let mut item = Item::new(&id, &record);
                 match record.expires_in {
+                    _ if id.kind == StoreKind::Files && !record.fields.contains_key("line") => {
+                        state.written.insert(item.address());
+                    }
                     Some(lifetime) if lifetime <= MAX_CACHE_LIFETIME => {
                         state.lifetimes.insert(item.address(), lifetime);
                         state.expiring.push(item);
@@ -177,10 +183,20 @@ impl State {
         items
     }
 
-    /// Returns whether the deployment has written any file to its scratch directory.
-    pub(crate) fn has_files(&self) -> bool {
-        let mut items = self.items.iter();
-        items.any(|item| item.store.kind == StoreKind::Files)
+    /// Returns the addresses of the changed files and directories, apart from SQLite files.
+    pub(crate) fn files(&self) -> BTreeSet<String> {
+        let items = self.items.iter().chain(&self.removed);
+        items
+            .filter(|item| item.store.kind == StoreKind::Files)
+            .map(Item::address)
+            .collect()
+    }
+}
+
+impl StoreId {
+    /// Returns whether the records are in files, which change without any call.
+    pub(super) fn is_in_files(&self) -> bool {
+        self.kind == StoreKind::Files || is_file_address(&self.name)
     }
 }
 

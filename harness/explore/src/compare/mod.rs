@@ -10,6 +10,7 @@
 
 mod difference;
 mod expected;
+mod files;
 mod filter;
 mod item;
 mod pattern;
@@ -17,6 +18,7 @@ mod pattern;
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
 pub(crate) use self::difference::{describe_all, ignore_hint, looks_like_bookkeeping};
 pub(crate) use self::expected::{Comparison, Expected};
+pub(crate) use self::files::FileBookkeeping;
 pub(crate) use self::filter::{Filter, covers};
 pub(crate) use self::item::State;
 

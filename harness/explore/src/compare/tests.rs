@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use serde_json::{Value, json};
 
-use super::{DifferenceKind, Direction, Expected, Filter, State};
+use super::{DifferenceKind, Direction, Expected, FileBookkeeping, Filter, State};
 
 /// Builds a state from `{"table": [row, ...]}`. The column `id` is the primary key.
 fn state(tables: &Value) -> State {
@@ -34,7 +34,13 @@ fn expect_with(ignore: &[&str], idle: &[Value], runs: &[Value]) -> Expected {
     let ignore: Vec<String> = ignore.iter().map(ToString::to_string).collect();
     let idle: Vec<State> = idle.iter().map(state).collect();
     let runs: Vec<State> = runs.iter().map(state).collect();
-    let filter = Arc::new(Filter::new(&ignore, &idle, &[], &[&runs[0]]));
+    let filter = Arc::new(Filter::new(
+        &ignore,
+        FileBookkeeping::default(),
+        &idle,
+        &[],
+        &[&runs[0]],
+    ));
     Expected::new(&filter, &runs.iter().collect::<Vec<_>>(), None).unwrap()
 }
 
@@ -173,7 +179,13 @@ fn a_value_that_all_messages_share_may_change() {
     let mut later = run(41_000, 41_000);
     let rows = later["t"].as_array_mut().unwrap();
     rows.push(json!({"id": 3, "pid": 41_000}));
-    let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &[&runs[0]]));
+    let filter = Arc::new(Filter::new(
+        &[],
+        FileBookkeeping::default(),
+        &[state(&json!({}))],
+        &[],
+        &[&runs[0]],
+    ));
     let expected = Expected::new(&filter, &[&runs[0], &runs[1]], Some(&state(&later))).unwrap();
     assert_eq!(directions(&expected, &run(63_000, 64_000)), []);
 }
@@ -253,7 +265,13 @@ fn a_randomly_chosen_row_may_differ() {
         }
     };
     let runs = [take(&[17]), take(&[42])];
-    let filter = Arc::new(Filter::new(&[], &[take(&[])], &[], &[&runs[0]]));
+    let filter = Arc::new(Filter::new(
+        &[],
+        FileBookkeeping::default(),
+        &[take(&[])],
+        &[],
+        &[&runs[0]],
+    ));
     let expected = Expected::new(&filter, &[&runs[0], &runs[1]], None).unwrap();
     let is_correct = |seats: &[u32]| expected.compare(&take(seats)).differences.is_empty();
     assert!(is_correct(&[99]) && is_correct(&[17]));
@@ -270,7 +288,13 @@ fn recovery_may_change_the_record_of_a_dead_process() {
     };
     let idle = [workers(&[(10, "up")]), workers(&[(20, "up")])];
     let restarted = [workers(&[(20, "up"), (21, "up")])];
-    let filter = Arc::new(Filter::new(&[], &idle, &restarted, &[&idle[0]]));
+    let filter = Arc::new(Filter::new(
+        &[],
+        FileBookkeeping::default(),
+        &idle,
+        &restarted,
+        &[&idle[0]],
+    ));
     let expected = Expected::new(&filter, &[&idle[0], &idle[1]], None).unwrap();
     let is_correct = |rows: &[(u32, &str)]| {
         let actual = workers(rows).since(&workers(&[(30, "up")]));
@@ -299,7 +323,13 @@ fn ignores_only_the_named_column() {
 #[test]
 fn rejects_fault_free_runs_that_disagree() {
     let runs = [state(&row(&json!(1))), state(&json!({}))];
-    let filter = Arc::new(Filter::new(&[], &runs[1..], &[], &[&runs[0]]));
+    let filter = Arc::new(Filter::new(
+        &[],
+        FileBookkeeping::default(),
+        &runs[1..],
+        &[],
+        &[&runs[0]],
+    ));
     assert!(Expected::new(&filter, &[&runs[0], &runs[1]], None).is_err());
 }
 
@@ -393,7 +423,13 @@ fn suggests_a_wildcard_only_for_a_generated_table_name() {
         json!({"events_9f3c": [{"id": 1}], "log_v2": [{"id": 1}]}),
     ];
     let runs = tables.each_ref().map(state);
-    let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &[&runs[0]]));
+    let filter = Arc::new(Filter::new(
+        &[],
+        FileBookkeeping::default(),
+        &[state(&json!({}))],
+        &[],
+        &[&runs[0]],
+    ));
     let differences = Expected::new(&filter, &runs.each_ref(), None).unwrap_err();
     let mut ignore: Vec<String> = differences
         .into_iter()
@@ -420,7 +456,13 @@ fn names_a_key_that_has_lost_its_expiry() {
     };
     let idle = state(&json!({}));
     let run = keys("1", Some(3600));
-    let filter = Arc::new(Filter::new(&[], &[idle], &[], &[&run]));
+    let filter = Arc::new(Filter::new(
+        &[],
+        FileBookkeeping::default(),
+        &[idle],
+        &[],
+        &[&run],
+    ));
     let expected = Expected::new(&filter, &[&run, &run], None).unwrap();
     let differences = expected.compare(&keys("2", None)).differences;
     assert_eq!(differences[0].kind, DifferenceKind::MissingExpiry);
@@ -437,7 +479,13 @@ fn state_or_count_that_varies_is_not_masked() {
             let runs: Vec<_> = values
                 .map(|value| state(&json!({"t": [{"id": 1, column: value}]})))
                 .collect();
-            let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &[&runs[0]]));
+            let filter = Arc::new(Filter::new(
+                &[],
+                FileBookkeeping::default(),
+                &[state(&json!({}))],
+                &[],
+                &[&runs[0]],
+            ));
             let runs: Vec<_> = runs.iter().collect();
             let mut results = [2, 4, 6]
                 .into_iter()
@@ -476,6 +524,7 @@ fn knows_the_prepared_value_that_only_the_second_workload_changes() {
     let run = with_stock(98);
     let filter = Filter::new(
         &[],
+        FileBookkeeping::default(),
         std::slice::from_ref(&untouched),
         &[],
         &[&untouched, &run],
@@ -494,4 +543,47 @@ fn a_salted_hash_may_have_punctuation_that_the_controls_lack() {
     assert!(accepts(&*one, &*other, hash("q.7/")));
     assert!(!accepts(&*one, &*other, "!"));
     assert!(!accepts(&*one, &*one, other));
+}
+
+/// Builds a state from lines such as `./ledger sold`, which have the address of a file and its line.
+fn files(lines: &[&str]) -> State {
+    let stores = [".", "/tmp"].map(|store| {
+        let lines = lines
+            .iter()
+            .filter_map(|line| line.strip_prefix(store)?[1..].split_once(' '));
+        let records =
+            lines.map(|(path, line)| Record::new([("path", path.into()), ("line", line.into())]));
+        Store::new(StoreKind::Files, store.to_owned(), records.collect())
+    });
+    State::new(stores.into(), SystemTime::now(), SystemTime::now())
+}
+
+#[test]
+fn logs_and_temporary_files_are_not_damage_but_results_are() {
+    let idle = [files(&["./app.log started"]), files(&["./app.log started"])];
+    let done = [
+        "./app.log started",
+        "./app.log working",
+        "./ledger sold",
+        "/tmp/out sold",
+    ];
+    let run = files(&done);
+    let bookkeeping = FileBookkeeping::new(&[], &[&idle[0], &idle[1]], run.files());
+    let filter = Arc::new(Filter::new(&[], bookkeeping, &idle, &[], &[&run]));
+    assert!(filter.has_files(&run) && !filter.has_files(&files(&done[..2])));
+    let expected = Expected::new(&filter, &[&run, &run], None).unwrap();
+    for (extra, differences, litter) in [
+        ("./app.log working", 0, 0),
+        ("/tmp/upload half", 0, 1),
+        ("./upload half", 1, 0),
+        ("./ledger sold", 1, 0),
+        ("/tmp/out sold", 1, 0),
+    ] {
+        let comparison = expected.compare(&files(&[&done[..], &[extra]].concat()));
+        assert_eq!(
+            (comparison.differences.len(), comparison.litter.len()),
+            (differences, litter),
+            "{extra}"
+        );
+    }
 }

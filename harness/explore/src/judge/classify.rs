@@ -2,7 +2,9 @@
 
 use rehearsal_checker::check::{CheckResult, FindingKind, QUEUE_MESSAGES, Rule};
 use rehearsal_core::state::StoreKind;
-use rehearsal_engine::rehearsal::{ProcessError, Reason, RehearsalError, RejectionCause};
+use rehearsal_engine::rehearsal::{
+    FileAccess, ProcessError, Reason, RehearsalError, RejectionCause,
+};
 use rehearsal_manifest::Manifest;
 
 use crate::compare::{Comparison, Difference, DifferenceKind, Direction, Expectation};
@@ -275,6 +277,20 @@ impl Assessment {
         self.add(mark, ReasonId::UnfinishedWork, text);
     }
 
+    /// Blames the harness for a failure if it has refused a write that the fault-free run did not make.
+    /// The system may need that file for its recovery.
+    pub(crate) fn add_refused_writes(&mut self, test: &FileAccess, fault_free: &FileAccess) {
+        if self.mark() == Mark::Survived {
+            return;
+        }
+        let refusals = test
+            .describe_refusals_if(|write| !write.is_from_startup && !fault_free.has_refused(write));
+        for refusal in refusals.into_iter().rev() {
+            self.add(Mark::Error, ReasonId::RefusedWrite, refusal);
+            self.reasons.rotate_right(1);
+        }
+    }
+
     /// Adds the checker's results. They rely on the correlation of calls with messages, so they
     /// only add to the comparison of the state.
     pub(crate) fn add_check(&mut self, check: &CheckResult, has_fault: bool) {
@@ -434,6 +450,7 @@ mod tests {
     use std::sync::Arc;
 
     use rehearsal_checker::check::{Finding, Verdict, Violation};
+    use rehearsal_engine::rehearsal::RefusedWrite;
 
     use super::*;
     use crate::compare::Change;
@@ -450,6 +467,29 @@ mod tests {
             is_reached: true,
             shortfall: None,
         }
+    }
+
+    #[test]
+    fn only_a_refused_write_that_is_new_in_a_test_explains_its_failure() {
+        let refused = |path: &str| FileAccess {
+            refused: vec![RefusedWrite {
+                role: "worker".to_owned(),
+                path: path.to_owned(),
+                directory: ".".to_owned(),
+                reason: String::new(),
+                is_from_startup: false,
+            }],
+            ..FileAccess::default()
+        };
+        let mark = |found: Option<Mark>, path| {
+            let mut assessment = Assessment::default();
+            assessment.marks.extend(found);
+            assessment.add_refused_writes(&refused(path), &refused("./log"));
+            assessment.mark()
+        };
+        assert_eq!(mark(Some(Mark::Lost), "./marker"), Mark::Error);
+        assert_eq!(mark(Some(Mark::Lost), "./log"), Mark::Lost);
+        assert_eq!(mark(None, "./marker"), Mark::Survived);
     }
 
     fn result(assessment: &Assessment) -> (Mark, Vec<ReasonId>) {

@@ -6,8 +6,9 @@ use std::fmt;
 
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
-use rehearsal_core::state::StoreKind;
+use rehearsal_core::state::{StoreKind, describe_file_store};
 use rehearsal_core::text::{plural, short_list};
+use rehearsal_engine::rehearsal::FileAccess;
 use serde::{Deserialize, Serialize};
 
 use crate::model::effects::Effects;
@@ -28,6 +29,8 @@ pub struct Coverage {
     pub times: BTreeSet<String>,
     /// The state that also changes while the system is idle or when it restarts.
     pub bookkeeping: BTreeSet<String>,
+    /// The files that are also written while the system starts or is idle.
+    pub bookkeeping_files: BTreeSet<String>,
     /// The bookkeeping of queue tables and queue libraries.
     pub queue_bookkeeping: BTreeSet<String>,
     /// The entries of `explore.ignore`.
@@ -60,6 +63,8 @@ pub enum Gap {
     NoEffect(RoleName),
     /// The system writes to this server, or may do so, and nothing shows the result.
     NotCompared(String),
+    /// The harness has refused a write, and the system went on without it. This has the whole message.
+    RefusedWrite(String),
     /// The requests to this service used the URL that the submit command was given.
     SubmitUrl(DependencyName),
     /// Only one of the fault-free runs made these calls.
@@ -100,7 +105,7 @@ impl Gap {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
             Self::Unstable(_) => "unstable",
-            Self::NotCompared(_) => "not compared",
+            Self::NotCompared(_) | Self::RefusedWrite(_) => "not compared",
             _ => "not tried",
         }
     }
@@ -130,6 +135,7 @@ impl fmt::Display for Gap {
                 f,
                 "what the system stores in `{name}`, so a lost or repeated write there cannot fail a test"
             ),
+            Self::RefusedWrite(message) => f.write_str(message),
             Self::SubmitUrl(name) => write!(
                 f,
                 "faults at the requests to `{name}` that used the submit command's URL; if a \
@@ -197,6 +203,22 @@ impl Coverage {
             .all(|gap| matches!(gap, Gap::NotApplicable(_)))
     }
 
+    /// Adds a gap for each write that has not gone to a test's own files, unless it is known.
+    pub(crate) fn add_file_access(&mut self, access: &FileAccess) {
+        self.gaps.retain(|gap| !matches!(gap, Gap::RefusedWrite(_)));
+        self.gaps.extend(
+            access
+                .describe_refusals()
+                .into_iter()
+                .map(Gap::RefusedWrite),
+        );
+        for gap in access.shared.iter().cloned().map(Gap::NotCompared) {
+            if !self.gaps.contains(&gap) {
+                self.gaps.push(gap);
+            }
+        }
+    }
+
     /// Returns each fact as a label and its text. Long lists are shortened unless `in_full`.
     pub fn facts(&self, in_full: bool) -> Vec<(&'static str, String)> {
         let list = |items: &mut dyn Iterator<Item = &String>| {
@@ -208,6 +230,7 @@ impl Coverage {
         };
         let compared = self.compared.iter().map(|(kind, names)| {
             let count = names.len();
+            let places: Vec<_> = names.iter().map(|name| describe_file_store(name)).collect();
             let names = list(&mut names.iter());
             match kind {
                 StoreKind::Table => format!("{} ({names})", plural(count, "table")),
@@ -216,7 +239,7 @@ impl Coverage {
                 StoreKind::Keys => format!("all Redis keys ({names})"),
                 StoreKind::Requests => format!("the requests to {names}"),
                 StoreKind::Objects => format!("the objects in {names}"),
-                StoreKind::Files => format!("the files in {names}"),
+                StoreKind::Files => format!("changed files ({})", places.join(", ")),
             }
         });
         let expiring = self
@@ -232,6 +255,10 @@ impl Coverage {
             (
                 "ignored (changes without work)",
                 list(&mut self.bookkeeping.iter()),
+            ),
+            (
+                "ignored (files written without work, unless in `explore.compare`)",
+                list(&mut self.bookkeeping_files.iter()),
             ),
             (
                 "ignored (queue bookkeeping)",

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use rehearsal_core::ids::RoleName;
-use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_engine::rehearsal::{FileAccess, RehearsalError};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::SEPARATOR;
 use rehearsal_run::Exit;
@@ -30,7 +30,7 @@ pub enum ExploreError {
         reasons: Vec<String>,
         history: PathBuf,
     },
-    /// The harness refused a connection in a control run. `error` says how the runs ended, if they failed.
+    /// The harness refused a connection or a write in a control run. `error` says how the runs ended, if they failed.
     #[error("{}{}", refusals.join("\n"), error.as_ref().map(|error| format!("\n{error}")).unwrap_or_default())]
     Refused {
         refusals: Vec<String>,
@@ -108,6 +108,20 @@ impl ExploreError {
         }
     }
 
+    /// Puts the refused writes in front of this error, if they could be its cause.
+    pub(crate) fn after_refused_writes(self, access: &FileAccess) -> Self {
+        let refusals = access.describe_refusals();
+        let is_explained = matches!(self, Self::Rehearsal(RehearsalError::RefusedWrites { .. }));
+        if refusals.is_empty()
+            || is_explained
+            || matches!(self.exit(), Exit::Invalid | Exit::Interrupted)
+        {
+            return self;
+        }
+        let error = Some(self.to_string());
+        Self::Refused { refusals, error }
+    }
+
     /// Returns the verdict of the exploration.
     pub fn exit(&self) -> Exit {
         match self {
@@ -146,8 +160,8 @@ impl ExploreError {
                  expected result"
             }
             Self::NothingToCompare => {
-                "write the result to a dependency or to `${scratch}`, remove entries from \
-                 `explore.ignore`, or define a state under `terminal`"
+                "write the result to a dependency or a file, remove entries from `explore.ignore`, list a \
+                 file that is also written at startup under `explore.compare`, or define a state under `terminal`"
             }
             Self::JobFails { kind, .. } => {
                 return Some(format!(

@@ -98,6 +98,8 @@ pub enum ReasonId {
     FaultIncomplete,
     /// The harness could not run the test, or a control run that the test needs.
     RehearsalFailed,
+    /// The harness refused a write, which may have caused the failure.
+    RefusedWrite,
     /// A process never stopped waiting for a reply.
     NoTimeout,
     /// After a permanent error, the next message never got as far as the refused call.
@@ -114,7 +116,7 @@ pub enum ReasonId {
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 15] = [
+    const OWN: [Self; 16] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -124,6 +126,7 @@ impl ReasonId {
         Self::NotReached,
         Self::FaultIncomplete,
         Self::RehearsalFailed,
+        Self::RefusedWrite,
         Self::NoTimeout,
         Self::BlockedQueue,
         Self::SlowRecovery,
@@ -146,6 +149,7 @@ impl ReasonId {
             Self::NotReached => "not-reached",
             Self::FaultIncomplete => "fault-incomplete",
             Self::RehearsalFailed => "rehearsal-failed",
+            Self::RefusedWrite => "refused-write",
             Self::NoTimeout => "no-timeout",
             Self::BlockedQueue => "blocked-queue",
             Self::SlowRecovery => "slow-recovery",

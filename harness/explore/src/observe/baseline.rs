@@ -12,14 +12,13 @@ use std::sync::{Arc, OnceLock};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
 use rehearsal_core::sql::updated_columns;
-use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
 use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{Dependency, Manifest, nearest};
 use rehearsal_run::Slot;
 
-use crate::compare::{Comparison, DifferenceKind, Expected, Filter, State};
+use crate::compare::{Comparison, DifferenceKind, Expected, FileBookkeeping, Filter, State};
 use crate::judge::finish::Pace;
 use crate::judge::health::StackTrace;
 use crate::judge::horizon::{Age, Drift};
@@ -98,9 +97,19 @@ impl Baseline {
             .collect();
         let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &calls);
         let ignore = ignored(manifest, &queue_bookkeeping);
+        let stable = controls
+            .fault_free
+            .values()
+            .flat_map(|runs| &runs[0].state.files() & &runs[1].state.files());
+        let files = file_bookkeeping(
+            manifest,
+            [&controls.idle, &controls.restarted],
+            stable.collect(),
+        );
         let filter_for = |worked: &[&State]| {
             Arc::new(Filter::new(
                 &ignore,
+                files.clone(),
                 &controls.idle,
                 &controls.restarted,
                 worked,
@@ -273,6 +282,9 @@ impl Baseline {
         coverage
             .bookkeeping
             .retain(|entry| !self.filter.ignores(entry));
+        let files =
+            workloads().flat_map(|workload| self.filter.bookkeeping_files(&workload.runs[0].state));
+        coverage.bookkeeping_files = files.collect();
         coverage
             .queue_bookkeeping
             .clone_from(&self.queue_bookkeeping);
@@ -289,14 +301,18 @@ impl Baseline {
 impl Workload {
     /// Returns whether the work may write files between its calls.
     pub(crate) fn writes_files(&self) -> bool {
-        // A whole application creates its directories at startup, although few of its jobs use them.
-        if self.load.is_sample() {
-            return self
-                .expected
-                .effects()
-                .any(|(_, kind)| kind == StoreKind::Files);
-        }
-        self.runs[0].state.has_files()
+        // A lock is gone by the end. A temporary file with a random name cannot affect a second attempt.
+        let mut written = self.runs[0]
+            .state
+            .written
+            .intersection(&self.runs[1].state.written);
+        self.has_files(&self.runs[0].state)
+            || written.any(|address| self.filter.compares_file(address))
+    }
+
+    /// See [`Filter::has_files`].
+    pub(crate) fn has_files(&self, state: &State) -> bool {
+        self.filter.has_files(state)
     }
 
     /// Derives a workload from its first two runs, if they show a job that works.
@@ -574,14 +590,43 @@ fn ignored(manifest: &Manifest, queue_bookkeeping: &BTreeSet<String>) -> Vec<Str
     ignore.cloned().chain(prefixed).collect()
 }
 
-/// Returns whether `run` has changed anything that is compared.
-pub(crate) fn has_effect(manifest: &Manifest, controls: &Controls, run: &FaultFree) -> bool {
+fn file_bookkeeping(
+    manifest: &Manifest,
+    without_work: [&[State]; 2],
+    stable: BTreeSet<String>,
+) -> FileBookkeeping {
+    let states: Vec<&State> = without_work.into_iter().flatten().collect();
+    FileBookkeeping::new(&manifest.explore.compare, &states, stable)
+}
+
+/// Returns the addresses that `run` has changed among those that are compared.
+pub(crate) fn effects_of(
+    manifest: &Manifest,
+    controls: &Controls,
+    run: &FaultFree,
+) -> BTreeSet<String> {
     let ignore = ignored(
         manifest,
         &queue_bookkeeping(manifest, &libraries(manifest), &run.calls),
     );
-    let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &[&run.state]);
-    expected(&Arc::new(filter), &[run, run]).is_ok_and(|expected| expected.has_effect())
+    let files = file_bookkeeping(
+        manifest,
+        [&controls.idle, &controls.restarted],
+        BTreeSet::new(),
+    );
+    let filter = Filter::new(
+        &ignore,
+        files,
+        &controls.idle,
+        &controls.restarted,
+        &[&run.state],
+    );
+    let expected = expected(&Arc::new(filter), &[run, run]);
+    expected
+        .iter()
+        .flat_map(Expected::effects)
+        .map(|(address, _)| address)
+        .collect()
 }
 
 fn skipped(manifest: &Manifest, failed: &[(Load, ExploreError)]) -> Vec<SkippedSample> {

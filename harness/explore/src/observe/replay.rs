@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_core::state::is_file_address;
 use rehearsal_core::url::match_path;
 use rehearsal_engine::rehearsal::{Environment, RecordedCall, RehearsalError};
 use rehearsal_manifest::Manifest;
@@ -15,7 +16,7 @@ use crate::model::flow::{CallKind, Flow};
 use crate::model::point::{Load, Phase};
 use crate::model::request::Request;
 use crate::model::trace::{GeneratedNames, Trace};
-use crate::observe::baseline::{check_job, has_effect, libraries};
+use crate::observe::baseline::{check_job, effects_of, libraries};
 use crate::observe::behavior::{new_context, run_jobs};
 use crate::observe::control::{Controls, run_controls};
 use crate::observe::serial::{FaultFree, Serial, end_all, start_all, submit_all};
@@ -28,6 +29,8 @@ pub struct Replay {
     /// Its jobs and their durable calls, or the reason why it cannot be explored. Two samples with equal
     /// effects would get much the same tests.
     pub effects: Result<BTreeSet<String>, String>,
+    /// The directories in which it has changed files, as addresses.
+    pub directories: BTreeSet<String>,
     /// Its requests that no route of a stub answers.
     pub requests: Vec<RecordedCall>,
     /// Whether it has used an address or a route that the manifest may lack.
@@ -51,7 +54,8 @@ pub fn replay(
     let observe_idle = move |slot: &Slot| slot.block_on(run_controls(&idle_context, &routine, &[]));
     let controls = run_jobs(vec![observe_idle], interrupt)?
         .remove(0)
-        .map_err(RehearsalError::Thread)??;
+        .map_err(RehearsalError::Thread)?
+        .map_err(|error| error.after_refused_writes(&environment.file_access()))?;
     let controls = Arc::new(controls);
     let jobs = names.iter().cloned().map(|name| {
         let context = context.clone();
@@ -92,15 +96,23 @@ async fn replay_one(context: &Context, name: String, controls: &Controls) -> Rep
     .await;
     // A job may ignore the error for a missing route, and do more once the route exists.
     requests.retain(|recorded| lacks_route(manifest, &recorded.normalized));
+    let changed = rehearsed
+        .iter()
+        .flat_map(|runs| effects_of(manifest, controls, &runs[0]));
+    let changed: BTreeSet<String> = changed.collect();
+    let files = changed.iter().filter(|address| is_file_address(address));
     Replay {
         name,
+        directories: files
+            .filter_map(|address| Some(address.rsplit_once('/')?.0.to_owned()))
+            .collect(),
         may_need_stub: rehearsed
             .as_ref()
             .is_err_and(ExploreError::is_harness_error)
             || !requests.is_empty(),
         effects: rehearsed
             .map_err(|error| error.describe_for_sample())
-            .and_then(|runs| effects(context, controls, &runs[0])),
+            .and_then(|runs| effects(context, &runs[0], &changed)),
         requests,
     }
 }
@@ -119,12 +131,12 @@ fn lacks_route(manifest: &Manifest, call: &NormalizedCall) -> bool {
         })
 }
 
-/// Returns the names of the sample's jobs, its durable calls as `PROCESS CALL`, and `files` if its
-/// state has any. Fails with the reason if the sample leads to no job or has no effect.
+/// Returns the names of the sample's jobs, its durable calls as `PROCESS CALL`, and `files` if any of
+/// the `changed` addresses is in one. Fails with the reason if the sample leads to no job or has no effect.
 fn effects(
     context: &Context,
-    controls: &Controls,
     run: &FaultFree,
+    changed: &BTreeSet<String>,
 ) -> Result<BTreeSet<String>, String> {
     let manifest = context.manifest();
     let trace = Trace::new(
@@ -155,9 +167,14 @@ fn effects(
     let mut effects: BTreeSet<String> = durable
         .map(|call| format!("{} {}", call.process, call.call.generalized()))
         .collect();
-    effects.extend(run.state.has_files().then(|| "files".to_owned()));
+    effects.extend(
+        changed
+            .iter()
+            .any(|address| is_file_address(address))
+            .then(|| "files".to_owned()),
+    );
     // A delayed job has not had its effect yet.
-    if !run.leaves_delayed && !has_effect(manifest, controls, run) {
+    if !run.leaves_delayed && changed.is_empty() {
         return Err(ExploreError::NoEffect(String::new()).describe_for_sample());
     }
     effects.extend(flow.jobs().cloned());

@@ -10,7 +10,9 @@ use futures::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Passed, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{
+    AnsweredCall, DeliveryOrder, FileAccess, Passed, Reason, RehearsalError,
+};
 use rehearsal_manifest::{Manifest, Restart};
 
 use crate::compare::State;
@@ -60,6 +62,8 @@ pub(crate) struct FaultFree {
     pub(crate) has_aged: bool,
     /// Whether all processes were asleep at some time, which rules out a busy loop.
     pub(crate) has_slept: bool,
+    /// A write that was refused in this run is one that the system can do without.
+    pub(crate) file_access: FileAccess,
     assessment: Assessment,
     /// Whether a message was submitted twice on purpose, which the checker's rules do not expect.
     is_repeat: bool,
@@ -346,6 +350,7 @@ impl Serial {
         }
         let mut calls = client.calls.into_iter();
         Ok(FaultFree {
+            file_access: FileAccess::default(),
             state,
             later,
             earlier,
@@ -554,6 +559,7 @@ pub(crate) async fn end_all(
     let refusals = Vec::from_iter(refusals.collect::<BTreeSet<_>>());
     let mut results = results.map_err(|error| error.after(&refusals))?;
     for (result, ended) in results.iter_mut().zip(ended) {
+        result.file_access = ended.file_access;
         if !result.is_repeat {
             result.assessment.add_check(&ended.check, result.has_aged);
         }

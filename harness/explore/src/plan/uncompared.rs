@@ -2,9 +2,10 @@
 //! pass unseen, so each of them is a gap in the coverage.
 //!
 //! A server that runs as a process of the manifest is not a gap if it passes its data on to something
-//! that is compared: a dependency, or a file under `${scratch}`.
+//! that is compared: a dependency or a file.
 
 use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::state::is_file_address;
 use rehearsal_manifest::{Manifest, Provide, protocol};
 
 use crate::model::coverage::{Coverage, Gap};
@@ -52,7 +53,7 @@ impl System<'_> {
     /// No call shows which process has written a file, so a changed file counts for every server.
     fn has_changed_files(&self) -> bool {
         let mut changed = self.coverage.effects.changed.iter();
-        changed.any(|effect| effect.state.starts_with("scratch/"))
+        changed.any(|effect| is_file_address(&effect.state))
     }
 
     fn is_compared(&self, name: &DependencyName) -> bool {

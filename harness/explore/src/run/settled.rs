@@ -176,7 +176,9 @@ impl Settled<'_> {
         let mut all = self.workload.compare(&self.state);
         // `apply` below drops the repeats too, so this uses a copy. Each is allowed only once.
         let has_repeat = drop_repeats(&mut all.clone(), &self.allowances.repeats);
+        let litter = self.compare().litter;
         let notes = [
+            (!litter.is_empty()).then(|| format!("temporary files are left: {}", short_list(&litter))),
             list(&self.compare().notes).map(|keys| format!("keys that expire differ: {keys}")),
             self.allowances.excuse.as_ref().map(|excuse| format!("{excuse}, so only duplicates were checked")),
             has_repeat.then(|| "a request was repeated, which `delivery: at-least-once` allows".to_owned()),

@@ -264,6 +264,9 @@ impl<'a> Trial<'a> {
         result
             .assessment
             .add_check(&ended.check, self.test.is_some());
+        result
+            .assessment
+            .add_refused_writes(&ended.file_access, &self.workload.runs[0].file_access);
         if let Some(Err(error)) = with_follow_up
             && result.assessment.is_empty()
         {
@@ -719,7 +722,7 @@ impl<'a> Trial<'a> {
             }
             let memory = Memory {
                 // No proxy sees a write to a file, so the calls do not show what was repeated.
-                is_forgotten: !state.has_files() && is_forgotten(),
+                is_forgotten: !workload.has_files(&state) && is_forgotten(),
                 are_all_restarted: deployment.activity(|activity| activity.are_all_restarted()),
                 // With several messages, the order of the times varies even without a fault.
                 may_act_on_order: workload.load.messages == 1 && deployment.routine().has_timers(),

@@ -12,9 +12,9 @@ use rehearsal_checker::history::{Conclusion, Entry, Event};
 use rehearsal_core::ids::{CallId, Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, DependencyError, Environment, Housekeeping, LongWait, Passed, Plan, Reason,
-    Rehearsal, RehearsalError, RehearsalInfo, RejectionCause, Snapshots, Stride, Submission,
-    WaitOptions,
+    AnsweredCall, DependencyError, Environment, FileAccess, Housekeeping, LongWait, Passed, Plan,
+    Reason, Rehearsal, RehearsalError, RehearsalInfo, RejectionCause, Snapshots, Stride,
+    Submission, WaitOptions,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
@@ -230,6 +230,7 @@ pub(crate) struct Ended {
     /// See [`Rehearsal::refusals`].
     pub(crate) refusals: Vec<String>,
     pub(crate) network_warnings: Vec<String>,
+    pub(crate) file_access: FileAccess,
 }
 
 impl Deployment {
@@ -717,6 +718,7 @@ impl Deployment {
             calls,
             refusals,
             network_warnings: self.rehearsal.network_warnings(),
+            file_access: self.rehearsal.file_access(),
         }
     }
 }

@@ -4,7 +4,6 @@ pub(crate) mod activity;
 pub(crate) mod clock;
 pub(crate) mod deployment;
 pub(crate) mod inject;
-pub(crate) mod project_files;
 pub(crate) mod refusals;
 pub(crate) mod start_limit;
 pub(crate) mod timings;

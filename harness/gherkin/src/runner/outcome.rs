@@ -383,7 +383,7 @@ impl CloseResult {
     /// Marks the scenario's results as untrustworthy if `reason` is set.
     #[must_use]
     pub fn with_invalid_reason(mut self, reason: Option<String>) -> Self {
-        self.invalid_reason = reason;
+        self.invalid_reason = reason.or(self.invalid_reason);
         self
     }
 

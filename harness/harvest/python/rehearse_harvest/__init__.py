@@ -70,13 +70,27 @@ def on_request(request):
             current.request = {"request": {"process": hooks.SETTINGS["server"], **request}, **current.state()}
 
 
+def media_addresses(settings):
+    """Returns where the deployment may look for uploads. A test usually moves them to a temporary directory."""
+    original = settings._wrapped
+    while hasattr(original, "default_settings"):
+        original = original.default_settings
+    media = os.path.realpath(str(original.MEDIA_ROOT or "."))
+    roots = {".": hooks.SETTINGS["project"], "~": os.path.realpath(os.path.expanduser("~"))}
+    inside = [f"{name}{media[len(root):]}" for name, root in roots.items() if (media + "/").startswith(f"{root}/")]
+    return (inside[:1] or ["./media"]) + ["scratch/media"] * hooks.SETTINGS["has_scratch"]
+
+
 def observe_files():
+    from django.conf import settings
     from django.core.files import storage
 
     def on_save(store, name):
         if current is not None and store.size(name) <= MAX_FILE_SIZE:
             with hooks.open_file(store.path(name), "rb") as file:
-                current.files[os.path.normpath(f"media/{name}")] = file.read()
+                content = file.read()
+            for address in media_addresses(settings):
+                current.files[f"{address}/{os.path.normpath(name)}"] = content
 
     hooks.observe(storage.FileSystemStorage, "_save", after=on_save)
 

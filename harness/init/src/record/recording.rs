@@ -658,7 +658,15 @@ async fn record_run(
     // The checker's findings mostly follow from this problem.
     problems.splice(
         ..0,
-        problem.map_err(|error| error.after(&rehearsal.refusals()))?,
+        problem.map_err(|error| {
+            error.after(
+                &[
+                    rehearsal.refusals(),
+                    rehearsal.file_access().describe_refusals(),
+                ]
+                .concat(),
+            )
+        })?,
     );
     let is_explorable = is_finished && explorable::is_tolerated(&check);
     let (calls, known_ids) = rehearsal.recording();

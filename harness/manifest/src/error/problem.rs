@@ -194,6 +194,12 @@ pub enum ManifestErrorKind {
         nearest: Option<String>,
         known: Vec<String>,
     },
+    #[error("`{written}` is not a plain path")]
+    #[diagnostic(help("name a file or a directory, without `*` or a placeholder"))]
+    AllowedPath { written: String },
+    #[error("`{written}` is not the address of a file")]
+    #[diagnostic(help("start it with `./` for the project, `~/`, `/tmp/` or `scratch/`"))]
+    FileAddress { written: String },
     #[error("`${{scratch}}` is not available here")]
     #[diagnostic(help(
         "each rehearsal gets its own empty directory after `build` and `prepare` have run; use it \

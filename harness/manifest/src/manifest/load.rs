@@ -23,6 +23,7 @@ use crate::sections::command::{COMMAND_LIST, Command, CommandKeys, PREPARE, read
 use crate::sections::consumption::{ConsumptionKeys, read_consumption};
 use crate::sections::dependencies::{DependencyKeys, read_dependencies};
 use crate::sections::explore::{ExploreKeys, read_explore, read_texts};
+use crate::sections::files::{FilesKeys, read_files};
 use crate::sections::findings::{FindingsKeys, read_findings};
 use crate::sections::limits::{LimitsKeys, read_limits};
 use crate::sections::messages::{MessagesKeys, read_messages};
@@ -89,6 +90,13 @@ keys! {
         shape: Table(NetworkKeys::ALL),
         default: Described("none"),
         example: "{ refuse: [sentry.io] }",
+    }
+    /// The real files that your processes may change. Each test has its own copy of the project, the
+    /// home directory and `/tmp`, and any other write is refused. See `files`.
+    FILES("files") {
+        shape: Table(FilesKeys::ALL),
+        default: Described("none"),
+        example: "{ allow: [/var/log/shop] }",
     }
     /// The directories and installed packages that hold your application's code. Findings show
     /// lines in that code (docs/guides/explore.md). An empty list turns this off.
@@ -218,6 +226,7 @@ pub(super) fn read_manifest<'n>(
     let consumption = table.optional(cx, RootKeys::CONSUMPTION, |cx, node| {
         read_consumption(cx, node).map(Some)
     });
+    let files = table.optional(cx, RootKeys::FILES, read_files);
     let findings = table.optional(cx, RootKeys::FINDINGS, read_findings);
     let explore = table.optional(cx, RootKeys::EXPLORE, read_explore);
     let mutants = table.optional(cx, RootKeys::MUTANTS, read_mutants);
@@ -263,6 +272,7 @@ pub(super) fn read_manifest<'n>(
         unused_settings,
         uses_scratch: cx.used_placeholders.contains("scratch"),
         network: network?,
+        files: files?,
         source: source?,
         warnings,
         lint_errors: Vec::new(),

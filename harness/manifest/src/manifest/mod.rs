@@ -32,6 +32,7 @@ use crate::sections::command::Command;
 use crate::sections::consumption::Consumption;
 use crate::sections::dependencies::{Dependency, Provide, UsedPreset};
 use crate::sections::explore::Explore;
+use crate::sections::files::Files;
 use crate::sections::findings::Findings;
 use crate::sections::limits::Limits;
 use crate::sections::messages::Messages;
@@ -93,6 +94,7 @@ pub struct Manifest {
     pub mutants: Mutants,
     pub limits: Limits,
     pub network: Network,
+    pub files: Files,
     /// The directories and installed packages that hold the application's code, if it names them.
     pub source: Option<Vec<String>>,
     /// The default driver, which `--driver` overrides.

@@ -1,5 +1,7 @@
 //! Reads `explore`: the accepted differences from the fault-free runs.
 
+use rehearsal_core::state::is_file_address;
+
 use super::command::{Command, CommandKeys, read_command};
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
@@ -19,6 +21,8 @@ pub struct Explore {
     pub allowed: Vec<String>,
     /// The addresses of the state to ignore when a test is compared with the fault-free runs.
     pub ignore: Vec<String>,
+    /// The addresses of files to compare although the system also writes them without any work.
+    pub compare: Vec<String>,
     /// The kinds of message whose job is meant to fail without faults.
     pub may_fail: Vec<String>,
     /// The kinds of message that have no effect by themselves.
@@ -44,13 +48,16 @@ keys! {
     ALLOWED("allowed") { shape: List(&Text), default: Described("none"), example: "[quarantined]" }
     /// The addresses of state to exclude from the comparison: `table`, `table.column`,
     /// `table.column.member`, `redis/KEY`, `redis/KEY.field`, `dependency/queue`, `service`,
-    /// `service/path` or `scratch/path`. Replace `redis` and `service` with the name of the
+    /// `service/path`, or a file as `./path`, `~/path`, `/tmp/path` or `scratch/path`. Replace `redis` and `service` with the name of the
     /// dependency. An address covers everything inside it, and `*` matches any text.
     IGNORE("ignore") {
         shape: List(&Text),
         default: Described("none"),
         example: "[attempts, jobs.tries]",
     }
+    /// The files to compare although your system also writes them at startup or while it is idle. Such
+    /// a file otherwise counts as a log or a cache. Write each as in `ignore`.
+    COMPARE("compare") { shape: List(&Text), default: Described("none"), example: "[./data/ledger.csv]" }
     /// The kinds of message whose job prints an exception or ends in a dead-letter queue even
     /// without faults. For any other kind, `rehearse explore` then stops. If the manifest has no
     /// `messages.kinds`, the only kind is `plain`.
@@ -85,6 +92,13 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
     // Table names cannot be checked until the database exists, so `rehearse explore` checks them
     // later.
     let ignore = read_texts(cx, &table, ExploreKeys::IGNORE, |_, _, _| Some(()));
+    let compare = read_texts(cx, &table, ExploreKeys::COMPARE, |cx, node, address| {
+        if is_file_address(address) {
+            return Some(());
+        }
+        let written = address.to_owned();
+        cx.fail(node.span, ManifestErrorKind::FileAddress { written })
+    });
     // A misspelled kind excuses nothing, and `rehearse explore` then prints the right line.
     let may_fail = read_texts(cx, &table, ExploreKeys::MAY_FAIL, |_, _, _| Some(()));
     let may_do_nothing = read_texts(cx, &table, ExploreKeys::MAY_DO_NOTHING, |_, _, _| Some(()));
@@ -101,6 +115,7 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
         jobs: jobs?,
         allowed: allowed?,
         ignore: ignore?,
+        compare: compare?,
         may_fail: may_fail?,
         may_do_nothing: may_do_nothing?,
     })

@@ -8,6 +8,7 @@ pub(crate) mod consumption;
 pub(crate) mod container;
 pub(crate) mod dependencies;
 pub(crate) mod explore;
+pub(crate) mod files;
 pub(crate) mod findings;
 pub(crate) mod limits;
 pub(crate) mod messages;

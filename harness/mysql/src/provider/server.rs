@@ -104,6 +104,7 @@ impl MySqlServer {
             memory: None,
             namespace: false,
             routes: None,
+            files: None,
         };
         spec.arguments
             .extend(SETTINGS.split_whitespace().map(OsString::from));

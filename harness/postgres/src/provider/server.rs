@@ -330,6 +330,7 @@ impl Launcher {
             memory: None,
             namespace: true,
             routes: None,
+            files: None,
         };
         let child = match Child::start(spec.clone(), &self.registry).await {
             Ok(child) => child,

@@ -274,6 +274,7 @@ async fn initdb(
         memory: None,
         namespace: false,
         routes: None,
+        files: None,
     };
     let child = Child::start(spec, registry).await?;
     let outcome = child.exited().await;

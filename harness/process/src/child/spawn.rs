@@ -21,6 +21,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
+use std::sync::Arc;
 
 use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -28,6 +29,7 @@ use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal};
 use nix::unistd::{
     Gid, Pid, Uid, chdir, dup2_stderr, dup2_stdin, dup2_stdout, getppid, setpgid, setsid,
 };
+use rehearsal_containment::Confinement;
 use rehearsal_core::ids::RunId;
 use rustix::process::{WaitOptions, waitpid};
 
@@ -66,6 +68,16 @@ pub(crate) struct Launch {
     /// The marker that identifies the process and its descendants.
     pub(crate) marker: Option<Marker>,
     pub(crate) isolation: Isolation,
+    pub(crate) files: Files,
+}
+
+/// Which files a process can change.
+#[derive(Clone, Debug)]
+pub(crate) enum Files {
+    Unconfined,
+    Confined(Arc<Confinement>),
+    /// See [`Confinement::enter_provisionally`].
+    Provisional(Arc<Confinement>),
 }
 
 /// How a process is isolated from the harness, and whether it outlives the harness.
@@ -126,6 +138,11 @@ impl Launch {
         dup2_stdin(&self.stdin)?;
         dup2_stdout(&self.stdout)?;
         dup2_stderr(&self.stderr)?;
+        match &self.files {
+            Files::Unconfined => {}
+            Files::Confined(files) => files.enter()?,
+            Files::Provisional(files) => files.enter_provisionally()?,
+        }
         if let Some(Account { user, group }) = self.account {
             kernel::change_account(user, group)?;
         }

@@ -19,6 +19,7 @@ pub(crate) fn shell(script: &str, directory: &Path) -> ProcessSpec {
         memory: None,
         namespace: false,
         routes: None,
+        files: None,
     }
 }
 

@@ -88,6 +88,7 @@ impl RedisServer {
             memory: None,
             namespace: false,
             routes: None,
+            files: None,
         };
         let readiness = |child: &Child| readiness::output(child, READY_MESSAGE);
         let process = ServerProcess::start(spec, &registry, START_TIMEOUT, readiness).await?;

@@ -554,8 +554,16 @@ impl ScenarioWorld {
             let message = format!("cannot write the timeline for the report: {error}");
             close_result = close_result.with_evidence(Evidence::new(Exit::HarnessError, message));
         }
+        let files = rehearsal.file_access();
+        let refusals = files.describe_refusals_if(|write| !write.is_from_startup);
+        let has_failed = outcome.verdict != Exit::Passed || !close_result.evidence.is_empty();
+        let mut warnings = [rehearsal.network_warnings(), files.warnings()].concat();
+        if has_failed && !refusals.is_empty() {
+            warnings.retain(|warning| !refusals.contains(warning));
+            close_result = close_result.with_invalid_reason(Some(refusals.join("\n")));
+        }
         close_result
-            .with_warnings(collect_warnings(&result, rehearsal.network_warnings()))
+            .with_warnings(collect_warnings(&result, warnings))
             .with_excerpt(excerpt)
             .ambiguous(!result.ambiguities.is_empty() || result.has_refusal())
     }

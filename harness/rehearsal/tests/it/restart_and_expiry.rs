@@ -31,6 +31,7 @@ dependencies:
   redis: { protocol: redis, provide: embedded, queues: { events: { stream: events, group: g } } }
   queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
   partner: { protocol: http, provide: stub, routes: [{ on: POST /parcels }] }
+files: { allow: [.] }
 processes:
   worker:
     command: [sh, -c, 'echo "$$DATABASE $$REDIS" > new; mv new addresses; exec sleep 600']

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
-use rehearsal_core::state::{Record, Store};
+use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{Environment, Plan, Rehearsal, RehearsalInfo};
 use rehearsal_manifest::Manifest;
 use rehearsal_process::DriverKind;
@@ -43,7 +43,8 @@ impl System {
         let done = exchange.path().join("done");
         let script = "cd $$1; echo $$0 > new; mv new url; until [ -e done ]; do sleep 0.01; done";
         let database = format!(
-            "prepare:\n  - command: [sh, -c, '{script}', '${{db.url}}', '{}']\n\
+            "files: {{ allow: ['{0}'] }}\n\
+             prepare:\n  - command: [sh, -c, '{script}', '${{db.url}}', '{0}']\n\
              dependencies:\n  db: {{ protocol: postgres, provide: {provide} }}\n",
             exchange.path().display()
         );
@@ -134,7 +135,9 @@ async fn tables_hold_differences_from_template() {
     let system = System::with_database("embedded", SMALL_TABLES).await;
     let rehearsal = system.start().await;
     let stores = rehearsal.state().await.unwrap();
-    let names: Vec<&str> = stores.iter().map(|store| store.name.as_str()).collect();
+    // The stores of files depend on whether the machine has views.
+    let servers = stores.iter().filter(|store| store.kind != StoreKind::Files);
+    let names: Vec<&str> = servers.map(|store| store.name.as_str()).collect();
     let tables = ["accounts", "dropped", "log", "other.Empty", "parts", "sums"];
     assert_eq!(
         names,
@@ -422,6 +425,7 @@ async fn requests_hold_each_effect_once() {
     let shop = r"[sh, -c, 'echo $$0 > url; echo up; exec sleep 600', '${carrier.url}']";
     let replacements = [
         ("    routes:\n", routes.as_str()),
+        ("dependencies:\n", "files: { allow: [.] }\ndependencies:\n"),
         (r#"[sleep, "600"]"#, shop),
         ("ready: started", "ready: { output: up }"),
     ];
@@ -492,9 +496,13 @@ async fn check_scratch(driver: Option<DriverKind>) {
         ["log", "start"],
         ["root", "(symbolic link to /)"],
     ]);
-    let records = store(&rehearsal, "scratch").await.records;
-    assert_eq!(values(&records, &["path", "line"]), expected);
-    assert_eq!(store(&other, "scratch").await.records.len(), 1);
+    let lines = async |rehearsal| {
+        let mut records = store(rehearsal, "scratch").await.records;
+        records.retain(|record| record.fields.contains_key("line"));
+        values(&records, &["path", "line"])
+    };
+    assert_eq!(lines(&rehearsal).await, expected);
+    assert_eq!(lines(&other).await, json!([["log", "start"]]));
     rehearsal.end().await;
     assert!(!Path::exists(&path));
     system.close(other).await;

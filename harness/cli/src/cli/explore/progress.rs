@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
-use rehearsal_core::text::{plural, short_list};
+use rehearsal_core::text::plural;
 use rehearsal_explore::gate::AcceptedFindings;
 use rehearsal_explore::{
     DamageKey, Inspection, Outcome, Owner, Progress, Rerun, Suspicion, TestPlan, findings,
@@ -86,11 +86,6 @@ impl<'a> ProgressPrinter<'a> {
                 format!("{text}, {}\n", describe_estimate(estimate, limit))
             }
             Progress::Suspected(suspicion) => self.describe_suspicion(suspicion),
-            Progress::LeftFiles(paths) => format!(
-                "warning: new files in the project's directory: {}; all tests share that directory, so let \
-                 the system keep a lock or other state in `${{scratch}}`\n",
-                printable(&short_list(paths))
-            ),
             Progress::Tested {
                 outcome,
                 done,

@@ -1,6 +1,7 @@
 //! Keeps the result of the `prepare` commands between runs.
 //!
 //! An entry is a copy of the database server's data directory, so it includes roles and passwords.
+//! It also has the files that the commands have written.
 //! The entry's name is a digest of everything that the commands are known to depend on before they
 //! run. It is valid only while the files that they then used stay the same.
 //!
@@ -13,9 +14,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use rehearsal_containment::FileUse;
+use rehearsal_containment::{Change, FileUse, Tree, View};
 use rehearsal_core::ids::RunId;
-use rehearsal_core::private_dir::PrivateDir;
+use rehearsal_core::private_dir::{PrivateDir, remove_tree};
 use rehearsal_core::state::digest;
 use rehearsal_core::text::hex;
 use rehearsal_manifest::{Command, Manifest};
@@ -31,6 +32,10 @@ const MAX_AGE: Duration = Duration::from_hours(7 * 24);
 
 const LOCK: &str = "lock";
 const DATA: &str = "data";
+/// The directory in an entry that stands for `/`, and has the written files.
+const FILES: &str = "files";
+/// Lists the paths that the commands have written or deleted, each with whether it was replaced as a whole.
+const CHANGES: &str = "changes.json";
 const USED_FILES: &str = "used-files.json";
 /// The file in an entry that holds the ID of the run that wrote it, and the digest of its data.
 const RECORD: &str = "record";
@@ -102,28 +107,51 @@ impl Cache {
         let data = self.entry.join(DATA);
         let record = fs::read_to_string(self.entry.join(RECORD))?;
         match record.split_once(' ') {
-            Some((run, expected)) if expected == tree_digest(&data)? => {
+            Some((run, expected)) if expected == entry_digest(&self.entry)? => {
                 Ok(Some((data, run.to_owned())))
             }
             _ => Err(io::Error::other("its files are damaged")),
         }
     }
 
-    /// Removes an unusable entry. If that fails, the next run also finds the entry unusable.
-    pub(super) fn discard(&self) {
-        let _ = fs::remove_dir_all(&self.entry);
+    /// Makes the changes of the commands in `view`. Call this only after [`Self::find`].
+    pub(super) fn restore_files(&self, view: Option<&View>) -> io::Result<()> {
+        let Some(view) = view else {
+            return Ok(());
+        };
+        let saved = Tree::new(self.entry.join(FILES));
+        let changes: Vec<(PathBuf, bool)> =
+            serde_json::from_slice(&fs::read(self.entry.join(CHANGES))?)?;
+        let mut changes = changes
+            .into_iter()
+            .map(|(path, is_whole)| Change { path, is_whole });
+        changes.try_for_each(|change| view.tree().copy_from(&saved, &change))
     }
 
-    /// Creates the entry from the `data` that `run` has prepared, and evicts old entries.
+    /// Removes an unusable entry. If that fails, the next run also finds the entry unusable.
+    pub(super) fn discard(&self) {
+        let _ = remove_tree(&self.entry);
+    }
+
+    /// Creates the entry from the `data` and the `view` that `run` has prepared, and evicts old entries.
     pub(super) fn store(
         self,
         data: &Path,
+        view: Option<&View>,
         files: Option<BTreeMap<PathBuf, FileUse>>,
         run: &RunId,
     ) -> io::Result<()> {
-        let files = files.ok_or_else(|| {
+        let mut files = files.ok_or_else(|| {
             io::Error::other("the harness cannot see which files the commands read")
         })?;
+        let changes = view.map(View::changes).transpose()?.unwrap_or_default();
+        // The saved version of a file hides the real one, even if the commands have only appended to it.
+        for change in changes.iter().filter(|change| change.is_whole) {
+            let usage = files.entry(change.path.clone()).or_insert(FileUse::Checked);
+            if *usage == FileUse::Written {
+                *usage = FileUse::Checked;
+            }
+        }
         let used = UsedFiles::new(files, &self.inputs.root, run.as_str(), self.opened)?;
         // The entry's name was computed before the commands ran, and must still describe their
         // inputs.
@@ -133,13 +161,21 @@ impl Cache {
         let unfinished = self.entry.with_extension(run.as_str());
         let write = || {
             copy_tree(data, &unfinished.join(DATA))?;
-            let record = format!("{run} {}", tree_digest(data)?);
+            if let Some(view) = view {
+                save_files(view, &changes, &unfinished.join(FILES))?;
+            }
+            let listed: Vec<_> = changes
+                .iter()
+                .map(|change| (&change.path, change.is_whole))
+                .collect();
+            fs::write(unfinished.join(CHANGES), serde_json::to_vec(&listed)?)?;
+            let record = format!("{run} {}", entry_digest(&unfinished)?);
             fs::write(unfinished.join(RECORD), record)?;
             fs::write(unfinished.join(USED_FILES), serde_json::to_vec(&used)?)?;
             fs::rename(&unfinished, &self.entry)
         };
         if let Err(error) = write() {
-            let _ = fs::remove_dir_all(&unfinished);
+            let _ = remove_tree(&unfinished);
             // A concurrent run may have stored the same entry first.
             if !self.entry.exists() {
                 return Err(error);
@@ -182,7 +218,7 @@ fn remove_entries(directory: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
         if kept < keep && path.extension().is_none() && age(&path) <= MAX_AGE {
             kept += 1;
         } else {
-            fs::remove_dir_all(&path)?;
+            remove_tree(&path)?;
             removed.push(path);
         }
     }
@@ -267,9 +303,34 @@ impl Inputs {
     }
 }
 
-fn tree_digest(path: &Path) -> io::Result<String> {
+fn save_files(view: &View, changes: &[Change], directory: &Path) -> io::Result<()> {
+    let saved = Tree::new(directory);
+    for change in changes {
+        fs::create_dir_all(saved.locate(change.path.parent().unwrap_or(&change.path)))?;
+        saved.copy_from(&view.tree(), change)?;
+    }
+    Ok(())
+}
+
+/// Returns one digest of what an entry restores. A saved link can lead anywhere, so none is followed.
+fn entry_digest(entry: &Path) -> io::Result<String> {
     let mut listing = Vec::new();
-    list(path, Path::new(""), &mut BTreeSet::new(), &mut listing)?;
+    let mut pending = Vec::from([DATA, FILES, CHANGES].map(|name| entry.join(name)));
+    while let Some(path) = pending.pop() {
+        let content = match fs::read_link(&path) {
+            Ok(target) => target.to_string_lossy().into_owned(),
+            Err(_) if path.is_file() => File::open(&path).and_then(digest)?,
+            Err(_) if path.is_dir() => {
+                pending.extend(children(&path)?);
+                String::new()
+            }
+            Err(_) => continue,
+        };
+        listing.push((
+            path.strip_prefix(entry).unwrap_or(&path).to_owned(),
+            content,
+        ));
+    }
     digest(format!("{listing:?}").as_bytes())
 }
 

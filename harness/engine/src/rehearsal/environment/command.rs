@@ -85,6 +85,7 @@ impl Invocation {
             memory: None,
             namespace: false,
             routes: None,
+            files: None,
         };
         let invocation = Self {
             section,

@@ -7,6 +7,7 @@ use rehearsal_process::container::EngineError;
 use rehearsal_process::{DiskFull, DriverError, ExitOutcome, RunError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
+use crate::rehearsal::files::FilesError;
 use crate::rehearsal::network::NetworkError;
 
 /// A failure to set up the environment of a run.
@@ -14,8 +15,8 @@ use crate::rehearsal::network::NetworkError;
 pub enum EnvironmentError {
     #[error(transparent)]
     Protocols(#[from] crate::protocols::DisabledProtocols),
-    #[error("cannot create the scratch directory: {0}")]
-    Scratch(std::io::Error),
+    #[error(transparent)]
+    Files(#[from] FilesError),
     #[error(transparent)]
     Run(#[from] RunError),
     #[error(transparent)]
@@ -63,7 +64,7 @@ pub enum EnvironmentError {
         manifest: String,
         source: UnknownPlaceholder,
     },
-    /// A `prepare` command was refused an address or a call. `error` says how it ended, if it failed.
+    /// A `prepare` command was refused an address, a call or a write. `error` says how it ended, if it failed.
     #[error("{refusals}{}", error.as_ref().map(|error| format!("\n{error}")).unwrap_or_default())]
     Refused {
         refusals: String,

@@ -27,9 +27,9 @@ pub use self::error::EnvironmentError;
 use self::prepare::Preparation;
 use super::dependencies::Dependencies;
 use super::external_requests::ExternalRequests;
+use super::files::{FileAccess, Files, FilesError, Protection};
 use super::network::{Containment, Network, Redirects};
 use super::plan::Plan;
-use super::scratch::{self, Scratch};
 use crate::encryption::Encryption;
 use crate::servers::ProvisionRequest;
 use crate::servers::Servers;
@@ -37,11 +37,13 @@ use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
 use rehearsal_clock::{Clock, Library, Obstacle, Time};
+use rehearsal_containment::Layers;
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::ids::{RunId, StageName};
 use rehearsal_core::private_dir::{PrivateDir, create_output_dir};
 use rehearsal_core::redact::redactor;
+use rehearsal_core::state::SCRATCH;
 use rehearsal_manifest::StageTrigger;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
@@ -87,6 +89,7 @@ pub struct Environment {
     servers: Servers,
     driver: Arc<dyn Driver>,
     network: Arc<Network>,
+    protection: Arc<Protection>,
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
     /// Whether a message was submitted in any rehearsal.
@@ -167,6 +170,9 @@ impl Environment {
             let version = engine.insert(Engine::connect(&registry).await?).version();
             versions.insert("container engine".to_owned(), version.await?);
         }
+        let library = install_library(&registry);
+        let shared = library.as_ref().ok().map(Library::directory);
+        let protection = Protection::open(&manifest, &registry, shared, kind.needs_engine)?;
         if !options.built && !manifest.build.is_empty() {
             build(&manifest, &toolchain, &logs, &registry, &report).await?;
             // The build may have written an env file.
@@ -176,7 +182,7 @@ impl Environment {
         let context = RunResources {
             manifest: Arc::clone(&manifest),
             relays: encryption.relays(),
-            library: install_library(&registry),
+            library,
             registry,
             program: options.program,
             logs,
@@ -198,6 +204,7 @@ impl Environment {
             servers,
             driver,
             network: Arc::new(network),
+            protection: Arc::new(protection),
             versions,
             rehearsals: AtomicU32::new(0),
             submitted: AtomicBool::new(false),
@@ -211,7 +218,7 @@ impl Environment {
         Ok(environment)
     }
 
-    /// Prepares the template databases. Restores them from the cache if possible. Otherwise runs
+    /// Prepares the template databases and the files. Restores them from the cache if possible. Otherwise runs
     /// the `prepare` commands, and caches the result.
     async fn initialize(
         &mut self,
@@ -221,11 +228,26 @@ impl Environment {
         if self.manifest.prepare.is_empty() {
             return Ok(());
         }
+        let files = Arc::new(Files::for_prepare(&self.protection, Layers::Preparing)?);
+        let prepared = self.prepare(&files, no_cache, report).await;
+        let discarded = files.discard().map_err(FilesError::Create);
+        prepared.and(discarded.map_err(Into::into))
+    }
+
+    async fn prepare(
+        &mut self,
+        files: &Arc<Files>,
+        no_cache: bool,
+        report: &ProgressFn,
+    ) -> Result<(), EnvironmentError> {
         let cache = if no_cache {
             Err("--no-cache".to_owned())
         } else {
             let format = self.servers.data_format();
-            format.and_then(|format| Cache::open(&self.manifest, self.registry(), &format))
+            format.and_then(|format| {
+                let format = format!("{format} {}", self.protection.describe());
+                Cache::open(&self.manifest, self.registry(), &format)
+            })
         };
         let restored = match &cache {
             Ok(cache) => self.restore(cache).await,
@@ -235,11 +257,14 @@ impl Environment {
             Ok(()) => "using the cached database (--no-cache prepares it again)".to_owned(),
             Err(reason) => format!("running the `prepare` commands ({reason})"),
         });
-        if restored.is_ok() {
+        if let (Ok(()), Ok(cache)) = (&restored, &cache) {
+            cache
+                .restore_files(files.view())
+                .map_err(FilesError::Create)?;
             return Ok(self.servers.save_prepared().await?);
         }
         let has_stacks = false;
-        let mut redirects = Redirects::new(&self.network, has_stacks)?;
+        let mut redirects = Redirects::new(&self.network, files, has_stacks)?;
         if cache.is_ok() {
             // A cache entry is valid only while the files that the commands used stay the same.
             redirects.note_files();
@@ -253,7 +278,12 @@ impl Environment {
         self.servers.save_prepared().await?;
         if let (Ok(cache), Some(data)) = (cache, self.servers.prepared_data())
             && !has_objects
-            && let Err(error) = cache.store(data, redirects.files(), self.registry().run())
+            && let Err(error) = cache.store(
+                data,
+                files.view(),
+                redirects.used_files(),
+                self.registry().run(),
+            )
         {
             report(&format!("cannot cache the database: {error}"));
         }
@@ -340,6 +370,12 @@ impl Environment {
         &self.versions
     }
 
+    /// Returns the writes that were refused, or that have changed real files, in all rehearsals that have
+    /// ended and in the `prepare` commands.
+    pub fn file_access(&self) -> FileAccess {
+        self.protection.access()
+    }
+
     /// Returns the driver that runs the processes.
     pub fn driver(&self) -> &Arc<dyn Driver> {
         &self.driver
@@ -374,11 +410,10 @@ impl Environment {
         stubs: BTreeMap<DependencyName, Arc<Stub>>,
         requests: ExternalRequests,
     ) -> Result<Dependencies, EnvironmentError> {
-        let scratch = (self.manifest.uses_scratch)
-            .then(|| Scratch::create(self.registry(), plan.snapshots()));
-        let scratch = scratch.transpose().map_err(EnvironmentError::Scratch)?;
-        if let Some(directory) = &scratch {
-            settings.insert(scratch::NAME.to_owned(), directory.placeholder_value());
+        let files = Files::for_rehearsal(&self.protection, self.registry(), plan.snapshots())?;
+        let files = Arc::new(files);
+        if let Some(directory) = files.scratch() {
+            settings.insert(SCRATCH.to_owned(), directory.display().to_string());
         }
         let number = self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1;
         let time = if plan.has_clock() {
@@ -402,9 +437,9 @@ impl Environment {
             settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
-            redirects: Redirects::new(&self.network, plan.has_stacks())?.with_time(&time),
+            redirects: Redirects::new(&self.network, &files, plan.has_stacks())?.with_time(&time),
             requests,
-            scratch,
+            files,
             time,
         };
         if let Err(error) = self
@@ -436,10 +471,14 @@ impl Environment {
                 template.create().await?;
                 let log = format!("prepare-{}.log", provision_request.number);
                 let has_stacks = false;
-                let redirects = Redirects::new(&self.network, has_stacks)?;
-                self.preparation()
+                let files = Arc::new(Files::for_prepare(&self.protection, Layers::Unprepared)?);
+                let redirects = Redirects::new(&self.network, &files, has_stacks)?;
+                let prepared = self
+                    .preparation()
                     .run(Some(&*template), &redirects, &log)
-                    .await?;
+                    .await;
+                files.discard().map_err(FilesError::Create)?;
+                prepared?;
             }
             self.servers
                 .lease(name, provision_request, provided)

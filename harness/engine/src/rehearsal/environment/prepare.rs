@@ -95,6 +95,9 @@ impl Preparation<'_> {
             lease.release(name).await;
         }
         denied.extend(redirects.refusals());
+        if result.is_err() {
+            denied.extend(redirects.files().access().describe_refusals());
+        }
         let refusals = denied.join("\n");
         if refusals.is_empty() {
             return result.map(|()| has_kept);

@@ -5,41 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 use std::time::SystemTime;
 
-use regex::Regex;
-use rehearsal_containment::FileUse;
+use rehearsal_containment::{FileUse, is_tool_cache};
 use rehearsal_core::state::digest;
 use serde::{Deserialize, Serialize};
 
-/// Globs for the ends of paths that tools change by themselves, although no input has changed.
-const IGNORED: [&str; 11] = [
-    ".git",
-    "__pycache__",
-    ".pytest_cache",
-    rehearsal_manifest::sample::DIRECTORY,
-    "hsperfdata_*",
-    "go-build*",
-    "node-compile-cache*",
-    "tsx-cache*",
-    // The number is the ID of the user.
-    "tmp/tsx-[0-9]*",
-    // The rest of `.npm` counts, because `npx` runs programs from there.
-    ".npm/_logs",
-    ".npm/_update-notifier-last-checked",
-];
+/// Directories that change although no input has changed.
+const IGNORED: [&str; 2] = [".git", rehearsal_manifest::sample::DIRECTORY];
 /// These show the kernel's state, which is never the same twice.
 const VIRTUAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 
-/// Returns whether `path` is in [`IGNORED`], or is inside such a directory.
+/// Returns whether `path` is in one of the [`IGNORED`] directories, or in the cache of a tool.
 pub(super) fn is_ignored(path: impl AsRef<Path>) -> bool {
-    // This runs for each of the thousands of files that a framework loads.
-    static PATTERN: LazyLock<Regex> = LazyLock::new(|| {
-        let globs = IGNORED.map(|glob| glob.replace('.', r"\.").replace('*', "[^/]*"));
-        Regex::new(&format!("(^|/)({})(/|$)", globs.join("|"))).expect("the globs are valid")
-    });
-    PATTERN.is_match(&path.as_ref().to_string_lossy())
+    let path = path.as_ref();
+    is_tool_cache(path)
+        || path
+            .iter()
+            .any(|name| IGNORED.iter().any(|ignored| name == *ignored))
 }
 
 #[derive(Serialize, Deserialize)]
@@ -194,14 +177,6 @@ mod tests {
     fn a_file_that_changes_during_the_commands_rules_out_the_cache() {
         let root = tempfile::tempdir().unwrap();
         assert!(prepared(root.path(), || SystemTime::UNIX_EPOCH).is_err());
-    }
-
-    #[test]
-    fn the_logs_of_npm_are_not_inputs_but_its_programs_are() {
-        assert!(is_ignored("/home/a/.npm/_logs/1.log"));
-        assert!(is_ignored("/tmp/node-compile-cache/v24/1"));
-        assert!(!is_ignored("/home/a/.npm/_npx/1/cli.js"));
-        assert!(!is_ignored("/app/_logs/1.sql"));
     }
 
     #[test]

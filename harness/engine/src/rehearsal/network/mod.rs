@@ -22,9 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_clock::{Clock, Time};
-use rehearsal_containment::{
-    Event, FileUse, GoHooks, Machine, Routes, Scope, Table, Target, Unavailable,
-};
+use rehearsal_containment::{Event, FileUse, GoHooks, Machine, Scope, Table, Target, Unavailable};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_manifest::protocol::mysql::MYSQL;
@@ -35,7 +33,9 @@ use rehearsal_preload::stacks::{Position, Recorder, Stack};
 use rehearsal_process::{Driver, ProcessSpec};
 
 use self::sightings::Observer;
+pub(super) use self::sightings::role_of;
 pub use self::sightings::{Sighting, read_sightings};
+use super::files::Files;
 use super::start_cache::StartCache;
 
 /// How long a process may go on after it has used an undeclared address. It may use more of them,
@@ -155,6 +155,7 @@ pub(super) struct Network {
 pub(super) struct Redirects {
     network: Arc<Network>,
     scope: Scope,
+    files: Arc<Files>,
     notes_files: bool,
     recorder: Option<Recorder>,
     clock: Option<Arc<Clock>>,
@@ -328,12 +329,17 @@ fn implied_addresses(dependency: &Dependency) -> Vec<Endpoint> {
 
 impl Redirects {
     /// With `has_stacks`, the processes also record the stack of each write to a socket.
-    pub(super) fn new(network: &Arc<Network>, has_stacks: bool) -> Result<Self, NetworkError> {
+    pub(super) fn new(
+        network: &Arc<Network>,
+        files: &Arc<Files>,
+        has_stacks: bool,
+    ) -> Result<Self, NetworkError> {
         let library = network.library.as_ref().ok().filter(|_| has_stacks);
         let name = uuid::Uuid::new_v4().simple().to_string();
         let recorder = library.map(|library| Recorder::create(library, &name));
         Ok(Self {
             network: Arc::clone(network),
+            files: Arc::clone(files),
             notes_files: false,
             scope: Scope::new(Arc::clone(&network.machine)),
             recorder: recorder.transpose()?,
@@ -351,6 +357,10 @@ impl Redirects {
 
     pub(super) fn start_cache(&self) -> Option<&StartCache> {
         self.network.start_cache.as_ref()
+    }
+
+    pub(super) fn files(&self) -> &Files {
+        &self.files
     }
 
     fn go_hooks(&self, process: &str) -> GoHooks {
@@ -373,11 +383,11 @@ impl Redirects {
     }
 
     /// See [`Scope::files`].
-    pub(super) fn files(&self) -> Option<BTreeMap<PathBuf, FileUse>> {
+    pub(super) fn used_files(&self) -> Option<BTreeMap<PathBuf, FileUse>> {
         self.scope.files()
     }
 
-    /// Gives a process its routes and the preloaded library.
+    /// Contains a process, and gives it the preloaded library.
     pub(super) fn attach(
         &self,
         member: &Member<'_>,
@@ -385,7 +395,7 @@ impl Redirects {
         settings: &mut ContainerSettings,
     ) -> Result<(), NetworkError> {
         let network = &*self.network;
-        spec.routes = self.routes(&spec.name, member);
+        self.contain(member, spec);
         let image = settings.image.as_ref();
         let can_load = image.is_none_or(|image| !network.incompatible_images.contains(image));
         let Some(library) = network.library.as_ref().ok().filter(|_| can_load) else {
@@ -422,21 +432,26 @@ impl Redirects {
         std::fs::read_to_string(self.network.library.as_ref().ok()?.jobs_file()).ok()
     }
 
-    /// Returns the routes of the process `name`, or `None` if it is not contained.
-    pub(super) fn routes(&self, name: &str, member: &Member<'_>) -> Option<Routes> {
+    /// Gives a process its routes and its files. A container has a file system of its own.
+    pub(super) fn contain(&self, member: &Member<'_>, spec: &mut ProcessSpec) {
+        if !member.is_isolated {
+            self.files.attach(spec);
+        }
+        let name = &spec.name;
         let is_contained = match self.network.containment {
             Containment::Enforced => true,
             Containment::Disabled => false,
             // A container does not descend from the harness, and so has other restrictions.
             Containment::Unavailable(_) => member.is_isolated,
         };
-        is_contained.then(|| {
+        spec.routes = is_contained.then(|| {
             self.scope.add(Table {
                 notes_files: self.notes_files,
+                files: spec.files.clone(),
                 go_hooks: self.go_hooks(name),
                 ..self.network.table(name, member)
             })
-        })
+        });
     }
 
     /// Describes each call that was refused without the manifest asking for that. Call this once,

@@ -187,7 +187,7 @@ fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> 
 }
 
 /// Returns the role in a name such as `ROLE-INSTANCE#START` or `prepare-NUMBER`.
-pub(super) fn role_of(process: &str) -> &str {
+pub(in crate::rehearsal) fn role_of(process: &str) -> &str {
     process.rsplit_once('-').map_or(process, |(role, _)| role)
 }
 

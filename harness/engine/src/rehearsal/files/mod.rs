@@ -1,0 +1,319 @@
+//! The files of a rehearsal: which ones its processes may change, and what they have changed.
+//!
+//! The `containment` crate enforces the limits. This module chooses them from the manifest and the
+//! machine, and turns the changes into records.
+//!
+//! An *address* names a file the same way on every machine, such as `./media/a.jpg` or `~/ledger.txt`.
+
+mod protection;
+mod records;
+mod refusal;
+mod scratch;
+mod sqlite;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::{fs, io};
+
+use rehearsal_containment::{Change, Confinement, Layers, Tree, View};
+use rehearsal_core::private_dir::remove_tree;
+use rehearsal_core::state::{PROJECT, SCRATCH, Store, StoreKind, TEMPORARY};
+use rehearsal_manifest::sample::Content;
+use rehearsal_process::snapshot::Snapshots;
+use rehearsal_process::{JAVA_OPTIONS, ProcessSpec, Registry};
+
+pub use self::protection::FilesError;
+pub(super) use self::protection::Protection;
+use self::protection::Roots;
+use self::records::Difference;
+pub use self::refusal::{FileAccess, RefusedWrite};
+use self::scratch::Scratch;
+
+/// A larger file would be copied into every rehearsal of its sample.
+const MAX_SAMPLE_FILE_LEN: u64 = 16 << 20;
+
+/// The files of one rehearsal, or of the `prepare` commands.
+pub(super) struct Files {
+    protection: Arc<Protection>,
+    roots: Roots,
+    /// `None` if the manifest allows all files, or all commands run in containers.
+    confinement: Option<Arc<Confinement>>,
+    /// `None` if the manifest does not use `${scratch}`.
+    scratch: Option<Scratch>,
+    /// The value of `TMPDIR`, if the usual directory has no view.
+    temporary: Option<PathBuf>,
+    /// What a sample has brought.
+    loaded: OnceLock<Difference>,
+    /// The files that had been written or refused when the processes became ready.
+    at_startup: OnceLock<BTreeSet<PathBuf>>,
+}
+
+impl Files {
+    /// Creates the files of a rehearsal, if possible with a scratch directory that `snapshots` know.
+    pub(super) fn for_rehearsal(
+        protection: &Arc<Protection>,
+        registry: &Registry,
+        snapshots: Option<Arc<Snapshots>>,
+    ) -> Result<Self, FilesError> {
+        let scratch = (protection.uses_scratch()).then(|| Scratch::create(registry, snapshots));
+        let scratch = scratch.transpose().map_err(FilesError::Create)?;
+        Self::create(protection, Layers::Prepared, scratch)
+    }
+
+    pub(super) fn for_prepare(
+        protection: &Arc<Protection>,
+        layers: Layers,
+    ) -> Result<Self, FilesError> {
+        Self::create(protection, layers, None)
+    }
+
+    fn create(
+        protection: &Arc<Protection>,
+        layers: Layers,
+        scratch: Option<Scratch>,
+    ) -> Result<Self, FilesError> {
+        let temporary = protection.create_temporary().map_err(FilesError::Create)?;
+        let own = [
+            (
+                SCRATCH,
+                scratch.as_ref().map(|scratch| scratch.path().to_owned()),
+            ),
+            (TEMPORARY, temporary.clone()),
+        ];
+        let own: Vec<_> = own
+            .into_iter()
+            .filter_map(|(store, path)| Some((store, path?)))
+            .collect();
+        let directories = own.iter().map(|(_, path)| path.clone()).collect();
+        let confinement = protection
+            .confine(layers, directories)
+            .map_err(FilesError::Create)?;
+        Ok(Self {
+            protection: Arc::clone(protection),
+            roots: protection.roots().with(own),
+            confinement: confinement.map(Arc::new),
+            scratch,
+            temporary,
+            loaded: OnceLock::new(),
+            at_startup: OnceLock::new(),
+        })
+    }
+
+    pub(super) fn scratch(&self) -> Option<&Path> {
+        self.scratch.as_ref().map(Scratch::path)
+    }
+
+    pub(super) fn view(&self) -> Option<&View> {
+        self.confinement.as_ref()?.view()
+    }
+
+    /// Confines a host process.
+    pub(super) fn attach(&self, spec: &mut ProcessSpec) {
+        spec.files.clone_from(&self.confinement);
+        let Some(temporary) = &self.temporary else {
+            return;
+        };
+        spec.environment
+            .entry("TMPDIR".into())
+            .or_insert_with(|| temporary.into());
+        // The JVM ignores `TMPDIR`. Any other process keeps its options, because they select its snapshot.
+        if spec.program.ends_with("java") {
+            let options = spec.environment.entry(JAVA_OPTIONS.into()).or_default();
+            *options = format!(
+                "-Djava.io.tmpdir={} {}",
+                temporary.display(),
+                options.display()
+            )
+            .into();
+        }
+    }
+
+    /// Returns whether a process can create files in `/tmp`, whatever `TMPDIR` says.
+    pub(super) fn has_usual_temporary(&self) -> bool {
+        self.temporary.is_none()
+    }
+
+    /// Returns whether a file in the view has been written or deleted.
+    pub(super) fn has_changed(&self) -> bool {
+        let Some(view) = self.view() else {
+            return false;
+        };
+        // A socket or a directory alone is what many servers leave at each start.
+        let is_change = |change: &Change| {
+            let is_deleted = view.tree().locate(&change.path).symlink_metadata().is_err();
+            is_deleted || !records::files_at(&view.tree(), change).is_empty()
+        };
+        view.changes()
+            .map_or(true, |changes| changes.iter().any(is_change))
+    }
+
+    /// Notes that the processes are ready.
+    pub(super) fn end_startup(&self) {
+        let Some(files) = &self.confinement else {
+            return;
+        };
+        let refused = files.refusals().into_iter().map(|refusal| refusal.path);
+        self.at_startup
+            .get_or_init(|| refused.chain(files.written()).collect());
+    }
+
+    fn is_from_startup(&self, path: &Path) -> bool {
+        self.at_startup
+            .get()
+            .is_some_and(|paths| paths.contains(path))
+    }
+
+    /// Returns the writes that have not gone to this rehearsal's own files.
+    pub(super) fn access(&self) -> FileAccess {
+        let Some(files) = &self.confinement else {
+            return FileAccess::default();
+        };
+        let refused = files.refusals().into_iter().map(|refusal| {
+            let is_from_startup = self.is_from_startup(&refusal.path);
+            self.protection.explain(&refusal, is_from_startup)
+        });
+        let shared = files.shared().into_iter();
+        FileAccess {
+            refused: refused.collect(),
+            shared: shared
+                .map(|path| self.protection.roots().describe(&path))
+                .collect(),
+        }
+    }
+
+    /// Writes the files of a sample. [`Self::read`] then reports only the changes to them.
+    pub(super) async fn load(&self, files: &BTreeMap<PathBuf, Content>) -> io::Result<()> {
+        for (address, content) in files {
+            let Some(file) = self.locate(address) else {
+                continue;
+            };
+            fs::create_dir_all(file.parent().unwrap_or(&file))?;
+            fs::write(file, &content.0)?;
+        }
+        let loaded = self.difference().await?;
+        self.loaded.get_or_init(|| loaded);
+        Ok(())
+    }
+
+    /// Returns where to write the file at `address`, or `None` if this rehearsal has no such place.
+    fn locate(&self, address: &Path) -> Option<PathBuf> {
+        let (store, path) = self.roots.path_of(address)?;
+        if store == SCRATCH {
+            return Some(path);
+        }
+        self.confinement.as_ref()?.locate_private("sample", &path)
+    }
+
+    /// Returns the content of each file that the system has written, by its address.
+    pub(super) fn dump(&self) -> io::Result<BTreeMap<PathBuf, Content>> {
+        let mut files = BTreeMap::new();
+        for (tree, change) in self.changes()? {
+            for path in records::files_at(&tree, &change) {
+                let Some((store, name)) = self.roots.find(&path) else {
+                    continue;
+                };
+                let file = tree.locate(&path);
+                // An old PID file could keep a server from starting.
+                let is_database = sqlite::is_database(&file) || sqlite::is_companion(&file);
+                let is_bookkeeping = self.is_from_startup(&path) && !is_database;
+                if store != TEMPORARY
+                    && !is_bookkeeping
+                    && file.metadata()?.len() <= MAX_SAMPLE_FILE_LEN
+                {
+                    files.insert(Path::new(store).join(name), Content(fs::read(file)?));
+                }
+            }
+        }
+        Ok(files)
+    }
+
+    /// Returns the changes since the start, or since `load`.
+    pub(super) async fn read(&self) -> io::Result<Vec<Store>> {
+        let mut difference = self.difference().await?;
+        if let Some(loaded) = self.loaded.get() {
+            difference.subtract(loaded);
+        }
+        for path in self.confinement.iter().flat_map(|files| files.written()) {
+            if let Some((store, name)) = self.roots.find(&path) {
+                difference.add_written(store, name);
+            }
+        }
+        let mut stores = difference.into_stores();
+        // A store without changes still shows that it is compared.
+        for name in self.compared() {
+            if !stores.iter().any(|store| store.name == name) {
+                stores.push(Store::new(StoreKind::Files, name.to_owned(), Vec::new()));
+            }
+        }
+        stores.sort_by_key(|store| (store.name != PROJECT, store.name.clone()));
+        Ok(stores)
+    }
+
+    fn compared(&self) -> BTreeSet<&'static str> {
+        let mut stores = self.protection.compared();
+        stores.extend(self.scratch.as_ref().map(|_| SCRATCH));
+        stores
+    }
+
+    async fn difference(&self) -> io::Result<Difference> {
+        let start = self.protection.start()?;
+        let mut difference = Difference::default();
+        for (tree, change) in self.changes()? {
+            let Some((store, name)) = self.roots.find(&change.path) else {
+                continue;
+            };
+            let is_own = self.own_directories().any(|own| own == change.path);
+            let before = start
+                .as_ref()
+                .filter(|_| !is_own)
+                .map(|start| start.locate(&change.path));
+            let paths = [before, Some(tree.locate(&change.path))];
+            difference.add(store, name, paths, change.is_whole).await?;
+        }
+        Ok(difference)
+    }
+
+    fn own_directories(&self) -> impl Iterator<Item = &Path> {
+        self.scratch().into_iter().chain(self.temporary.as_deref())
+    }
+
+    /// Returns the paths that may have changed, each with the tree in which to read it.
+    fn changes(&self) -> io::Result<Vec<(Tree, Change)>> {
+        let whole = |path: &Path| Change {
+            path: path.to_owned(),
+            is_whole: true,
+        };
+        let mut changes: Vec<_> = self
+            .own_directories()
+            .map(|path| (Tree::new("/"), whole(path)))
+            .collect();
+        if let Some(view) = self.view() {
+            changes.extend(
+                view.changes()?
+                    .into_iter()
+                    .map(|change| (view.tree(), change)),
+            );
+        }
+        Ok(changes)
+    }
+
+    /// Removes all that the processes have written. Call this after they have exited.
+    pub(super) fn discard(&self) -> io::Result<()> {
+        self.protection.record(self.access());
+        self.confinement
+            .iter()
+            .try_for_each(|files| files.discard())?;
+        self.temporary
+            .iter()
+            .try_for_each(|path| remove_tree(path))?;
+        self.scratch.iter().try_for_each(Scratch::remove)
+    }
+}
+
+/// Returns the path in a variable of the harness, if it is absolute.
+fn absolute_variable(registry: &Registry, name: &str) -> Option<PathBuf> {
+    let path = PathBuf::from(registry.environment().get(OsStr::new(name))?);
+    path.is_absolute().then_some(path)
+}
