@@ -33,6 +33,7 @@ fn assert_holds(test: &str) {
         && (!case.join("worker.c").exists() || needs::musl())
         && (!case.join("main.go").exists() || needs::go())
         && (!case.join("worker.rb").exists() || needs::ruby())
+        && (!test.starts_with("rails_") || needs::rails())
         && (!case.join("noexec").exists() || needs::mounts())
         && (!case.join("fill").exists() || needs::mounts())
         && (!test.starts_with("java_") && !test.starts_with("kafka") || needs::java())
@@ -194,6 +195,30 @@ fn containment_works_inside_a_default_container() {
 }
 
 #[test]
+fn files_are_kept_inside_a_default_container() {
+    if needs::docker() && needs::redis() {
+        run_case("shell_job_deletes_file", &[], |_, _| {
+            "3 ./in-container ./unchanged /rehearse run > output.txt\n\
+             0 grep -F 'files: { allow: [\"./uploads\"] }' output.txt"
+                .into()
+        });
+    }
+}
+
+#[test]
+fn files_are_kept_for_an_ordinary_user() {
+    if needs::mounts() && needs::redis() {
+        run_case("shell_job_deletes_file", &[], |_, expect| {
+            // The build directory may be closed to that user.
+            let set_up = "0 cp $REHEARSE rehearse && chown -R nobody .\n";
+            let as_user =
+                "setpriv --reuid nobody --regid nogroup --clear-groups env HOME=$PWD ./rehearse";
+            format!("{set_up}{}", expect.replace("$REHEARSE", as_user))
+        });
+    }
+}
+
+#[test]
 fn mysql_runs_in_a_container() {
     if needs::docker() && needs::missing_store(&[Path::new(MARIADB)]).is_none() {
         run_case("mysql_faults", &[], |_, _| {
@@ -258,6 +283,16 @@ cases! {
     lease_outlives_long_steps,
     name_drawn_at_startup,
     scratch_read_at_startup,
+    compose_volumes_unchanged,
+    harvest_deletes_own_uploads,
+    job_changes_file_in_home,
+    job_changes_own_sqlite_file,
+    log_is_bookkeeping,
+    prepare_writes_files,
+    rails_server_pid_file,
+    server_takes_own_unix_socket,
+    shell_job_deletes_file,
+    write_is_refused,
     gate_new_task_untested,
     harvest_django,
     harvest_requests,

@@ -41,6 +41,7 @@ def start(dependency, prepare=(), job=()):
             "server": {"provide": "external", **dependency},
             "jobs": {"protocol": "redis", "provide": "embedded", "queues": {"jobs": {"list": "jobs", "processing": "busy"}}},
         },
+        "files": {"allow": ["."]},
         "prepare": [command("prepare", prepare)],
         "processes": {"worker": {**command("work", job), "consumes": "jobs/jobs", "ready_within": "1m"}},
         "messages": {"submit": {"queue": "jobs/jobs", "body": {"id": "${message.key}"}}},

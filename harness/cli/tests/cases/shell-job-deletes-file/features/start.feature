@@ -1,0 +1,6 @@
+Feature: Uploads
+  Scenario: the worker deletes its files
+    Given 1 message
+    When all messages are submitted
+    Then the system is idle
+    And the worker logged "deleted"
