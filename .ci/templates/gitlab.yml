@@ -6,6 +6,8 @@
     REHEARSAL_WHEEL: tools/rehearsal_cli-*.whl
     # Arguments for `rehearse`. They must start with `run`, `explore` or `merge`.
     REHEARSAL_ARGS: run
+    # The system may change the checkout if the runner cannot give each test a copy of it.
+    REHEARSE_DISPOSABLE: $CI_PROJECT_DIR
   script:
     - python3 -m pip install --quiet --only-binary=rehearsal-cli --target /tmp/rehearsal-cli $REHEARSAL_WHEEL
     # A Bash array can span lines and contain comments, and it rejects operators such as `|`.
