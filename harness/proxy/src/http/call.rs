@@ -141,3 +141,13 @@ impl ProtocolResponse for HttpReply {
         self.is_success() && !rehearsal_manifest::protocol::http::is_read_only(&request.method)
     }
 }
+
+/// Returns the media type for a body that the user has written.
+pub fn guess_media_type(text: &str) -> &'static str {
+    let json = serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
+    if json {
+        "application/json"
+    } else {
+        "text/plain; charset=utf-8"
+    }
+}

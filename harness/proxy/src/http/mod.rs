@@ -48,7 +48,7 @@ mod upstream;
 
 use std::io;
 
-pub use self::call::{HttpReply, HttpRequest};
+pub use self::call::{HttpReply, HttpRequest, guess_media_type};
 pub use self::headers::HeaderList;
 pub use self::selector::{job_in_reply, lookup, lookup_header};
 use crate::intercept::{Proxy, ProxyContext};

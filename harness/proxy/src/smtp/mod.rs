@@ -57,6 +57,7 @@ pub fn stub_routes(manifest: &Manifest, dependency: &DependencyName) -> Vec<Rout
         replies: vec![RouteReply {
             // This is SMTP's code for an accepted mail, and not an HTTP status.
             status: 250,
+            headers: Vec::new(),
             body: ReplyBody::Empty,
         }],
     }]

@@ -42,6 +42,7 @@ fn route(method: &str, path: &str, status: u16, reply: ReplyBody) -> Route {
         key_header: None,
         replies: vec![RouteReply {
             status,
+            headers: Vec::new(),
             body: reply,
         }],
     }
@@ -384,6 +385,7 @@ async fn store_by_job_starts_empty_if_it_has_put_route() {
 async fn scripted_replies_come_in_order_and_errors_are_not_writes() {
     let reply = |status| RouteReply {
         status,
+        headers: Vec::new(),
         body: ReplyBody::Empty,
     };
     let scripted = Route {

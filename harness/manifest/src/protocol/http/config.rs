@@ -68,6 +68,7 @@ pub(crate) fn is_write_by_default(method: &str, store: bool) -> bool {
 #[derive(Clone, Debug)]
 pub struct RouteReply {
     pub status: u16,
+    pub headers: Vec<(String, String)>,
     pub body: ReplyBody,
 }
 

@@ -7,7 +7,7 @@ use crate::protocol::http::{HttpConfig, ReplyBody, Route, RouteReply, is_write_b
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, item_path, list, read_each, scalar, text};
+use crate::reader::value::{child_path, choice, item_path, list, mapping, read_each, scalar, text};
 use crate::sections::pattern::read_request_pattern;
 use crate::sections::selector::{SelectorKeys, check_header, read_selector};
 use crate::values::selector::{Selector, SelectorTarget};
@@ -204,6 +204,7 @@ fn read_replies<'n>(
 ) -> Option<Vec<(RouteReply, Span)>> {
     let default_reply = RouteReply {
         status: 200,
+        headers: Vec::new(),
         body: ReplyBody::Empty,
     };
     if !stub {
@@ -256,6 +257,12 @@ keys! {
 
     /// The status code, from 200 to 599.
     STATUS("status") { shape: Integer, default: Literal("200"), example: "202" }
+    /// The response headers. `Content-Type` is inferred from the body unless you set it.
+    HEADERS("headers") {
+        shape: Map(&Scalar),
+        default: Described("none"),
+        example: "{ Retry-After: 3 }",
+    }
     /// The response body: `empty`, `message` or `{ text: … }`. `message` returns the content and
     /// media type of the message that the request refers to. See `reply body`.
     BODY("body") {
@@ -268,6 +275,7 @@ keys! {
 fn read_reply<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<(RouteReply, Span)> {
     let table = Table::read(cx, node, ReplyKeys::ALL, title)?;
     let status = table.number(cx, ReplyKeys::STATUS, (200, 599));
+    let headers = table.or_default(cx, ReplyKeys::HEADERS, read_headers);
     let body = match table.get(ReplyKeys::BODY) {
         None => Some((ReplyBody::Empty, node.span)),
         Some(node) => read_reply_body(cx, node, &table.key_path(ReplyKeys::BODY))
@@ -275,7 +283,28 @@ fn read_reply<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<(
     };
     let (body, span) = body?;
     let status = u16::try_from(status?).ok()?;
-    Some((RouteReply { status, body }, span))
+    let reply = RouteReply {
+        status,
+        headers: headers?,
+        body,
+    };
+    Some((reply, span))
+}
+
+fn read_headers<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    title: &str,
+) -> Option<Vec<(String, String)>> {
+    let entries = mapping(cx, node, title)?;
+    read_each(entries, |(name, span, node)| {
+        check_header(cx, span, name)?;
+        // A block scalar ends with a line break, which would end the head of the response.
+        let lines: Vec<&str> = scalar(cx, node, &child_path(title, name))?
+            .lines()
+            .collect();
+        Some((name.to_owned(), lines.join(" ")))
+    })
 }
 
 keys! {

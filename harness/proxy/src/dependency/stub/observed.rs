@@ -94,6 +94,7 @@ mod tests {
             key_header: key_header.map(Template::literal),
             replies: vec![RouteReply {
                 status: 200,
+                headers: Vec::new(),
                 body: ReplyBody::Empty,
             }],
         };

@@ -12,7 +12,7 @@ use super::contents::{ContentSource, StubContent};
 use super::keys::{IdempotencyKeys, LatestWrites};
 use super::store::{self, Store};
 use crate::http::message::ResponseMessage;
-use crate::http::{HttpRequest, lookup, lookup_header};
+use crate::http::{HttpRequest, guess_media_type, lookup, lookup_header};
 
 /// A route from the manifest, with its placeholders replaced by the values for one rehearsal.
 #[derive(Debug)]
@@ -259,11 +259,15 @@ impl Routes {
                 .content(message.as_deref(), job.as_deref())
                 .map(|content| content_response(reply.status, content)),
         };
-        let Some(response) = response else {
+        let Some(mut response) = response else {
             let name = name.unwrap_or("(none)");
             let response = not_found(&format!("unknown message `{name}`"));
             return outcome(false, response);
         };
+        for (name, value) in &reply.headers {
+            response.headers.remove(name);
+            response.headers.push(name, value);
+        }
         // An error response means that the write was not performed.
         let is_error = reply.status >= 400;
         outcome(route.is_write(&request.method) && !is_error, response)
@@ -358,13 +362,4 @@ fn not_found(text: &str) -> ResponseMessage {
 
 pub(super) fn text_response(status: u16, text: &str) -> ResponseMessage {
     ResponseMessage::new(status, "text/plain; charset=utf-8", format!("{text}\n"))
-}
-
-fn guess_media_type(text: &str) -> &'static str {
-    let json = serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-    if json {
-        "application/json"
-    } else {
-        "text/plain; charset=utf-8"
-    }
 }
