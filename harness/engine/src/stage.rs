@@ -37,7 +37,10 @@ pub fn hits(
     }
     let context = call.context(manifest, queues);
     let request = call.request.inner();
+    // An HTTP error reaches a stage, because the service has answered. It does not finish a job.
+    let is_error = reply.is_some_and(|reply| !reply.is_success());
     bound_stages(manifest, call, None)
+        .filter(|(name, ..)| !(is_error && manifest.is_terminal(name)))
         .filter(|(name, stage, _)| is_selected(name, stage))
         .filter_map(|(name, stage, pattern)| {
             let subjects = match reply {
