@@ -109,6 +109,8 @@ pub enum ProblemKind {
         kind: StepKind,
         /// Complete steps, with their keyword, that are valid in its place. The best is first.
         nearest: Vec<String>,
+        /// Examples of steps that mean something else. It is filled only if `nearest` is empty.
+        related: Vec<String>,
     },
     #[error("ambiguous step `{text}`")]
     Ambiguous {
@@ -193,9 +195,20 @@ impl ProblemKind {
             Self::NoSteps => "add a step, or remove the scenario".to_owned(),
             Self::MisspelledKeyword { keyword } => format!("did you mean `{keyword} …`?"),
             Self::MisspelledHeading { keyword } => format!("did you mean `{keyword}: …`?"),
-            Self::Undefined { nearest, .. } => {
+            Self::Undefined {
+                nearest, related, ..
+            } => {
                 let suggestion = match nearest.as_slice() {
-                    [] => String::new(),
+                    [] if related.is_empty() => "no step has this meaning\n".to_owned(),
+                    [] => {
+                        let lines = related.iter().flat_map(|example| example.lines());
+                        let lines: Vec<&str> = lines.collect();
+                        format!(
+                            "no step keeps the whole meaning of this one; examples of related \
+                             steps:\n  {}\n",
+                            lines.join("\n  ")
+                        )
+                    }
                     [nearest] => format!("did you mean `{nearest}`?\n"),
                     [first, others @ ..] => {
                         let others = others.iter().map(|other| format!("\n  or `{other}`"));

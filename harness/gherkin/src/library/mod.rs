@@ -166,8 +166,8 @@ impl<W> CompiledLibrary<W> {
 
     /// Returns the steps that come closest to `text` and that `is_valid` accepts, best first.
     ///
-    /// If `kind` is given, only steps for that keyword are returned. `message` is used if `text`
-    /// names no message. The default is M1.
+    /// If `kind` is given, only steps for that keyword that keep the whole meaning of `text` are
+    /// returned. `message` is used if `text` names no message. The default is M1.
     pub fn search(
         &self,
         kind: Option<StepKind>,
@@ -176,6 +176,13 @@ impl<W> CompiledLibrary<W> {
         is_valid: impl Fn(&search::Suggestion) -> bool,
     ) -> Vec<search::Suggestion> {
         search::search(self, kind, text, message, is_valid)
+    }
+
+    /// Returns the definitions that have most in common with `text`, best first. Unlike the results of
+    /// [`Self::search`], they may mean something else.
+    pub fn related(&self, kind: StepKind, text: &str) -> Vec<&Step<W>> {
+        let found = search::related(self, kind, text).into_iter();
+        found.map(|step| &self.steps[step]).collect()
     }
 
     /// Returns whether `step` is valid by itself, whatever the rest of its scenario does.
@@ -254,6 +261,11 @@ impl<W> CompiledLibrary<W> {
     }
 
     fn find_valid(&self, kind: StepKind, text: &str) -> Option<Lookup> {
+        // Many people end a step with a colon if a table or a doc string follows it.
+        if let Some(without_colon) = text.strip_suffix(':') {
+            let custom = self.find_exact(text, |step| step.allows(kind) && step.regex.is_some());
+            return custom.or_else(|| self.find_valid(kind, without_colon));
+        }
         // Quotes are added last, so that `is 3` keeps matching `is {int}` and not `is {string}`.
         self.find_reworded(kind, text)
             .or_else(|| self.find_unquoted(kind, text))

@@ -29,7 +29,7 @@ const MIN_SCORE: f64 = 0.2;
 const MIN_SHARE_OF_BEST: f64 = 0.7;
 /// A search without a keyword is for browsing, so it also lists the steps that match by a synonym.
 const MIN_SHARE_IN_LIST: f64 = 0.5;
-/// A hint lists a step a second time, with other names, only if that is almost as good.
+/// A hint lists a second step, or the same one with other names, only if that is almost as good.
 const MIN_SHARE_FOR_REPEAT: f64 = 0.95;
 const MAX_RESULTS: usize = 10;
 /// The number of values to try for one parameter. The combinations grow with its third power.
@@ -38,6 +38,12 @@ const MAX_CHOICES: usize = 4;
 const MAX_VALUE_WORDS: usize = 6;
 /// Values for a parameter that neither the sentence nor the step's example provides.
 const SPARE_VALUES: [&str; 2] = ["1", "2s"];
+
+/// The stems that negate a sentence. `no` and `none` have the stem `0`.
+const NEGATIONS: [&str; 5] = ["0", "not", "never", "noth", "without"];
+
+/// The stem of `message`. Nearly every step is about messages, so few of them say so.
+const MESSAGE: &str = "messag";
 
 const OPPOSITES: [(&str, &str); 2] = [("before", "after"), ("after", "before")];
 
@@ -70,6 +76,8 @@ struct Choice {
     /// The weight of its words, and the part of that weight that the query asks for.
     weight: f64,
     wanted: f64,
+    /// Whether it has a value that is not from the query, such as the status of the step's example.
+    is_invented: bool,
 }
 
 impl Query {
@@ -150,7 +158,26 @@ impl Query {
             text,
             weight,
             wanted,
+            is_invented: false,
         }
+    }
+
+    /// Returns whether `sentence` accounts for every word of the query that carries meaning, and adds
+    /// no value and no negation.
+    fn is_meant_by(&self, sentence: &Choice) -> bool {
+        let is_negated = |text: &str| stems(text).iter().any(|stem| NEGATIONS.contains(&&**stem));
+        let mut terms = self.terms.iter().zip(&sentence.covers);
+        let is_covered = |((term, _), share): (&(String, f64), &f64)| {
+            let has_digit = term.contains(|character: char| character.is_ascii_digit());
+            let needed = if has_digit { SYNONYM } else { NAME_DESCRIPTION };
+            is_stop_word(term)
+                || term == MESSAGE
+                || NEGATIONS.contains(&&**term)
+                || *share >= needed
+        };
+        !sentence.is_invented
+            && is_negated(&sentence.text) == is_negated(&self.words.join(" "))
+            && terms.all(is_covered)
     }
 
     /// Returns the score from 0 to 1. An extra word matters less than a missing one, because
@@ -295,6 +322,14 @@ impl<W> Search<'_, W> {
                 |choice: &Choice| query.score(choice) + choice.wanted / choice.weight / 100.0;
             rated.sort_by(|one, other| rank(other).total_cmp(&rank(one)));
             rated.truncate(MAX_CHOICES);
+            // The stage of a step implies its side and its process.
+            if known.len() > 1 && !matches!(kind, "side" | "process") {
+                for choice in &mut rated {
+                    let mut shares = query.terms.iter().zip(&choice.covers);
+                    choice.is_invented =
+                        !shares.any(|((term, _), share)| *share > 0.0 && !is_stop_word(term));
+                }
+            }
             return rated;
         }
         let pattern = self.patterns.entry(kind.to_owned()).or_insert_with(|| {
@@ -343,6 +378,8 @@ impl<W> Search<'_, W> {
                     0.0
                 };
                 choice.covers.clone_from(&nothing);
+                // People leave out the message if the scenario has only one.
+                choice.is_invented = choice.text != message;
             }
             choice
         };
@@ -408,6 +445,7 @@ impl<W> Search<'_, W> {
                     covers: strongest(&start.covers, &next.covers),
                     weight: start.weight + next.weight,
                     wanted: start.wanted + next.wanted,
+                    is_invented: start.is_invented || next.is_invented,
                 })
             });
             sentences = longer.collect();
@@ -424,14 +462,16 @@ impl<W> Search<'_, W> {
     }
 }
 
-/// See [`CompiledLibrary::search`].
-pub(super) fn search<W>(
-    library: &CompiledLibrary<W>,
+/// A sentence with its score, the index of its step, and the expression that it was built from.
+type Rated<'l> = (f64, usize, &'l String, Choice);
+
+/// Rates every sentence of every step against `text`. The best is first.
+fn rate<'l, W>(
+    library: &'l CompiledLibrary<W>,
     kind: Option<StepKind>,
     text: &str,
-    message: Option<&MessageName>,
-    is_valid: impl Fn(&Suggestion) -> bool,
-) -> Vec<Suggestion> {
+    message: Option<&'l MessageName>,
+) -> (Query, Vec<Rated<'l>>) {
     let mut search = Search {
         library,
         query: Query::new(library, text),
@@ -439,7 +479,6 @@ pub(super) fn search<W>(
         descriptions: HashMap::new(),
         patterns: HashMap::new(),
     };
-    // Rate every sentence of every step against the query.
     let mut rated = Vec::new();
     for (index, step) in library.steps.iter().enumerate() {
         if kind.is_none_or(|kind| step.allows(kind)) {
@@ -448,24 +487,43 @@ pub(super) fn search<W>(
                     continue;
                 }
                 for sentence in search.sentences(step, expression) {
-                    rated.push((
-                        search.query.score(&sentence),
-                        index,
-                        expression,
-                        sentence.text,
-                    ));
+                    rated.push((search.query.score(&sentence), index, expression, sentence));
                 }
             }
         }
     }
     rated.sort_by(|one, other| other.0.total_cmp(&one.0));
-    // Then take the best ones. A suggestion for a line must be closer to the best than an entry of
-    // a list.
+    (search.query, rated)
+}
+
+/// See [`CompiledLibrary::related`].
+pub(super) fn related<W>(library: &CompiledLibrary<W>, kind: StepKind, text: &str) -> Vec<usize> {
+    let (_, rated) = rate(library, Some(kind), text, None);
+    let best = rated.first().map_or(0.0, |(score, ..)| *score);
+    let mut seen = HashSet::new();
+    rated
+        .into_iter()
+        .take_while(|(score, ..)| *score >= MIN_SCORE.max(best * MIN_SHARE_IN_LIST))
+        .map(|(_, step, ..)| step)
+        .filter(|step| seen.insert(*step))
+        .collect()
+}
+
+/// See [`CompiledLibrary::search`].
+pub(super) fn search<W>(
+    library: &CompiledLibrary<W>,
+    kind: Option<StepKind>,
+    text: &str,
+    message: Option<&MessageName>,
+    is_valid: impl Fn(&Suggestion) -> bool,
+) -> Vec<Suggestion> {
+    let (query, rated) = rate(library, kind, text, message);
+    // A suggestion for a line must be closer to the best than an entry of a list.
     let min_share = kind.map_or(MIN_SHARE_IN_LIST, |_| MIN_SHARE_OF_BEST);
     let mut found: Vec<(f64, &String, Suggestion)> = Vec::new();
-    let essentials = Essentials::new(library, &search.query.words);
+    let essentials = Essentials::new(library, &query.words);
     let mut best: f64 = 0.0;
-    for (score, step, expression, words) in rated {
+    for (score, step, expression, sentence) in rated {
         if score < MIN_SCORE.max(best * min_share) || found.len() == MAX_RESULTS {
             break;
         }
@@ -485,9 +543,13 @@ pub(super) fn search<W>(
         let suggestion = Suggestion {
             step,
             kind: kind.unwrap_or(library.steps[step].kind),
-            text: inflect(expression, &words),
+            text: inflect(expression, &sentence.text),
         };
-        let keeps_meaning = kind.is_none() || essentials.are_kept_by(&suggestion.text);
+        let keeps_meaning = kind.is_none()
+            || essentials.are_kept_by(&suggestion.text) && query.is_meant_by(&sentence);
+        // Of two steps that cover the whole query, the worse one adds something to it.
+        let is_tie = |(first, ..): &(f64, _, _)| score >= first * MIN_SHARE_FOR_REPEAT;
+        let keeps_meaning = keeps_meaning && (kind.is_none() || found.first().is_none_or(is_tie));
         // A step that drops a part still sets the best score, or an unrelated step would replace it.
         if !is_repeat
             && (keeps_meaning || score > best)
@@ -630,6 +692,27 @@ mod tests {
             "the label-store fails for M1",
         ] {
             assert!(!essentials.are_kept_by(hint), "{hint}");
+        }
+    }
+
+    #[test]
+    fn hint_neither_drops_nor_invents_a_part() {
+        let respond = StepDefinition::given("the partner responds with {int}")
+            .example("Given the partner responds with 503")
+            .with_synonyms("answers")
+            .run(async |(): &mut (), _: u64| Ok(()));
+        let library = StepLibrary::new(Parameters::new()).with([respond]);
+        let library = library.compile().unwrap();
+        let hints = |text| library.search(Some(StepKind::Given), text, None, |_| true);
+        assert_eq!(hints("the partner answers 429").len(), 1);
+        for text in [
+            "the partner responds",
+            "the partner takes 3s to respond",
+            "the partner responds with 429 and a header",
+            "the partner never responds with 429",
+        ] {
+            assert_eq!(hints(text), [], "{text}");
+            assert_eq!(library.related(StepKind::Given, text).len(), 1, "{text}");
         }
     }
 

@@ -231,8 +231,8 @@ fn ignored_steps<W>(scenario: &Scenario, library: &CompiledLibrary<W>) -> Vec<Pr
     problems.collect()
 }
 
-/// If `problem` is an undefined step, adds the most similar steps that are valid in its place.
-/// `matched` has the steps of `scenario` that are defined.
+/// If `problem` is an undefined step, adds the steps that mean the same and are valid in its place,
+/// or else related steps. `matched` has the steps of `scenario` that are defined.
 fn with_suggestions<W>(
     mut problem: Problem,
     scenario: &Scenario,
@@ -240,7 +240,12 @@ fn with_suggestions<W>(
     library: &CompiledLibrary<W>,
 ) -> Problem {
     let written = scenario.steps.iter().find(|step| step.span == problem.span);
-    let (ProblemKind::Undefined { nearest, .. }, Some(written)) = (&mut problem.kind, written)
+    let (
+        ProblemKind::Undefined {
+            nearest, related, ..
+        },
+        Some(written),
+    ) = (&mut problem.kind, written)
     else {
         return problem;
     };
@@ -284,6 +289,15 @@ fn with_suggestions<W>(
     *nearest = found
         .map(|suggestion| format!("{} {}", written.keyword, suggestion.text))
         .collect();
+    if nearest.is_empty() {
+        let steps = library.related(written.kind, &written.text).into_iter();
+        // A custom step has no example.
+        let example = |step: &Step<W>| match step.example.as_str() {
+            "" => format!("{} {}", step.kind, step.expression),
+            example => example.to_owned(),
+        };
+        *related = steps.take(MAX_SUGGESTIONS).map(example).collect();
+    }
     problem
 }
 
@@ -350,6 +364,7 @@ fn problem<W>(
             text,
             kind: step.kind,
             nearest: Vec::new(),
+            related: Vec::new(),
         },
         Lookup::WrongKind { step: index } => ProblemKind::WrongKind {
             text,

@@ -15,6 +15,15 @@ fn undefined_step_suggests_closest_definition() {
     let _settings = snapshot_settings();
     insta::assert_snapshot!(
         "undefined",
+        scenario_rejection("When for 2s nothing happens")
+    );
+}
+
+#[test]
+fn undefined_step_without_an_equivalent_lists_related_steps() {
+    let _settings = snapshot_settings();
+    insta::assert_snapshot!(
+        "related",
         scenario_rejection("When nothing much happens for us (or 4)")
     );
 }
