@@ -218,7 +218,7 @@ impl StepText {
 }
 
 /// The data table of a step. All rows have the same width.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     /// The rows, with whitespace trimmed from each cell. Each step definition decides whether it
     /// treats the first row as a header.

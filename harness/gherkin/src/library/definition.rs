@@ -60,29 +60,33 @@ impl From<StepIssue> for StepError {
     }
 }
 
-/// Whether a step accepts a table, a doc string or neither below its text. An attachment that the
-/// step does not accept is an error, because it would otherwise be silently ignored.
+/// What can follow the text of a step. An attachment that the step does not accept is an error,
+/// because it would otherwise be silently ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attachment {
-    None,
     Table,
-    /// A doc string.
     DocString,
 }
 
 impl Attachment {
-    /// Returns an error if the step has a table or a doc string that it does not accept.
-    pub(crate) fn validate(self, has_table: bool, has_doc_string: bool) -> Option<StepIssue> {
-        let (unexpected, accepted) = match self {
-            Self::Table if has_doc_string => ("a doc string", "a table"),
-            Self::DocString if has_table => ("a table", "a doc string"),
-            Self::None if has_table => ("a table", "no table or doc string"),
-            Self::None if has_doc_string => ("a doc string", "no table or doc string"),
-            _ => return None,
-        };
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Table => "a table",
+            Self::DocString => "a doc string",
+        }
+    }
+
+    /// Returns an error if this attachment is not one of the `accepted` ones.
+    fn validate(self, accepted: &[Self]) -> Option<StepIssue> {
+        if accepted.contains(&self) {
+            return None;
+        }
+        let accepted = accepted
+            .first()
+            .map_or("no table or doc string", |other| other.noun());
         Some(StepIssue {
             row: None,
-            message: format!("this step takes {accepted}, but {unexpected} follows it"),
+            message: format!("this step takes {accepted}, but {} follows it", self.noun()),
             help: Some("remove the table or doc string, or use a different step".to_owned()),
         })
     }
@@ -397,9 +401,12 @@ impl<W> Step<W> {
         if self.regex.is_some() {
             return Vec::new();
         }
-        let mut attachments = self.signatures.iter().filter_map(Signature::attachment);
-        let accepted = attachments.next().unwrap_or(Attachment::None);
-        let unexpected = accepted.validate(inputs.table.is_some(), inputs.text.is_some());
+        let signatures = self.signatures.iter();
+        let accepted: Vec<Attachment> = signatures.flat_map(Signature::attachments).collect();
+        let table = inputs.table.map(|_| Attachment::Table);
+        let text = inputs.text.map(|_| Attachment::DocString);
+        let mut given = table.into_iter().chain(text);
+        let unexpected = given.find_map(|attachment| attachment.validate(&accepted));
         let issues = self.check.as_ref().map(|check| check(inputs));
         let issues = issues.into_iter().flatten();
         unexpected.into_iter().chain(issues).collect()

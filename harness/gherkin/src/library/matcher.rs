@@ -135,7 +135,13 @@ impl Matcher {
                 .unwrap_or_default()
         };
         let (groups, parameters) = match align(&main, &declared) {
-            Some(groups) => (groups, main),
+            Some(groups) => {
+                let written = |(parameter, group): (Parameter, &Option<usize>)| {
+                    group.map_or(parameter, |group| declared[group - 1].clone())
+                };
+                let parameters = main.into_iter().zip(&groups).map(written).collect();
+                (groups, parameters)
+            }
             None => ((1..=declared.len()).map(Some).collect(), declared),
         };
         let signatures = &definition.signatures;
@@ -277,6 +283,7 @@ fn parse_parameters(
 /// Maps each parameter of the main expression to its capture group in an alias.
 ///
 /// An alias may reorder the parameters. It may also omit a parameter that accepts the empty string.
+/// Two types with the same display name are two ways to write one value, such as `2` and `twice`.
 ///
 /// Returns `None` if the parameters differ in any other way. In that case, the handler receives the
 /// values in the order in which they appear in the alias.
@@ -284,7 +291,8 @@ fn align(main: &[Parameter], alias: &[Parameter]) -> Option<Vec<Option<usize>>> 
     let mut unused: Vec<(&Parameter, usize)> = alias.iter().zip(1..).collect();
     let mut groups = Vec::new();
     for parameter in main {
-        let is_same = |(other, _): &(&Parameter, usize)| other.kind() == parameter.kind();
+        let is_same =
+            |(other, _): &(&Parameter, usize)| other.display_name() == parameter.display_name();
         let index = unused.iter().position(is_same);
         if index.is_none() {
             parameter.parse("").ok()?;

@@ -103,8 +103,8 @@ impl Slot {
 }
 
 impl Signature {
-    pub(super) fn attachment(&self) -> Option<Attachment> {
-        self.0.iter().find_map(|slot| slot.attachment)
+    pub(super) fn attachments(&self) -> impl Iterator<Item = Attachment> {
+        self.0.iter().filter_map(|slot| slot.attachment)
     }
 
     /// Describes why the handler cannot take these parameters, or returns `None` if it can.
