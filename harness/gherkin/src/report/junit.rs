@@ -86,6 +86,9 @@ impl Junit {
                 let _ = writeln!(body, "help: {help}");
             }
         }
+        for line in &outcome.context {
+            let _ = writeln!(body, "{line}");
+        }
         if !outcome.excerpt.is_empty() {
             let _ = writeln!(body, "relevant events:\n{}", outcome.excerpt.join("\n"));
         }

@@ -134,6 +134,9 @@ impl Markdown {
                 page.push('\n');
             }
         }
+        if !outcome.context.is_empty() {
+            let _ = writeln!(page, "{}\n", markdown_block(&outcome.context.join("\n")));
+        }
         for hint in scenario_hints(outcome) {
             let _ = writeln!(page, "{hint}\n");
         }

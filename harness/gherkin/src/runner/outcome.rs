@@ -190,6 +190,9 @@ pub struct ScenarioOutcome {
     pub totals: Vec<FinalTotal>,
     /// The path of the history file, if one was written.
     pub history: Option<PathBuf>,
+    /// The facts that show the cause of a failure, such as the last error of a process.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub context: Vec<String>,
     /// The history lines that explain the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excerpt: Vec<String>,
@@ -212,6 +215,7 @@ impl ScenarioOutcome {
             steps,
             totals: Vec::new(),
             history: None,
+            context: Vec::new(),
             excerpt: Vec::new(),
             duration: Duration::ZERO,
         }
@@ -312,7 +316,7 @@ impl ScenarioOutcome {
         let totals = self.totals.iter_mut();
         let totals = totals.flat_map(|total| [&mut total.name, &mut total.value]);
         let texts = warnings.chain(steps).chain(totals);
-        let texts = texts.chain(&mut self.label);
+        let texts = texts.chain(&mut self.label).chain(&mut self.context);
         texts.chain(&mut self.excerpt).for_each(sanitize);
     }
 
@@ -337,6 +341,8 @@ pub struct CloseResult {
     pub warnings: Vec<Warning>,
     pub totals: Vec<FinalTotal>,
     pub history: Option<PathBuf>,
+    /// The facts that show the cause of a failure, such as the last error of a process.
+    pub context: Vec<String>,
     /// The history lines that explain the verdict.
     pub excerpt: Vec<String>,
     /// Whether the harness could not interpret some of the system's calls. If so, a failed step is

@@ -250,6 +250,7 @@ impl<W: World> ScenarioRun<'_, W> {
                 warnings,
                 totals,
                 history,
+                context,
                 excerpt,
                 ambiguous,
                 invalid_reason,
@@ -271,6 +272,7 @@ impl<W: World> ScenarioRun<'_, W> {
                 self.outcome.warnings = warnings;
                 self.outcome.totals = totals;
                 self.outcome.history = history;
+                self.outcome.context = context;
                 self.outcome.excerpt = excerpt;
             }
             other => {

@@ -65,6 +65,7 @@ pub fn format_scenario(
         }
         lines.extend(evidence.help.iter().map(|help| format!("help: {help}")));
     }
+    lines.extend(outcome.context.iter().cloned());
     lines.extend(scenario_hints(outcome));
     if !outcome.excerpt.is_empty() {
         lines.push(rehearsal_core::excerpt::LEGEND.to_owned());
