@@ -68,7 +68,7 @@ pub use sections::totals::{
 };
 pub use suggestion::nearest;
 pub use values::command_line::{CommandLineError, split_command_line as split_command};
-pub use values::json_path::{JsonPathError, PathStep, format_json_path};
+pub use values::json_path::{JsonPathError, PathStep, format_json_path, parse_json_path};
 pub use values::noun::Noun;
 pub use values::pipeline::{DECODERS, Pipeline, PipelineError, PipelineStep};
 pub use values::route::RouteError;

@@ -56,7 +56,7 @@ struct QueueMessage<'e> {
 }
 
 /// Returns the location of every message at the time when the harness shut the system down.
-pub(super) fn final_locations(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<MessageLocation> {
+pub fn final_locations(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<MessageLocation> {
     let mut queue_messages = queue_messages(evidence.entries, ledger.deliveries());
     move_dead_letters(evidence, &mut queue_messages);
     let mut locations: BTreeMap<(LocationKind, String), BTreeMap<MessageName, u32>> =

@@ -9,7 +9,7 @@ mod record;
 mod spans;
 
 pub use excerpt::failure_excerpt;
-pub use final_locations::{LocationKind, MessageLocation};
+pub use final_locations::{LocationKind, MessageLocation, final_locations};
 pub use format::{Highlight, format_lines};
 pub use line::{Importance, Line, LineKind, lines};
 pub use record::{CountedTotal, Log, Record};

@@ -7,6 +7,8 @@ use nix::sys::signal::Signal;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{MessageName, StageName};
 
+use super::ScriptedReply;
+
 /// The result of injecting a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -46,6 +48,8 @@ pub enum Effect {
     RejectEntry(String),
     /// Forwards the request and replaces its reply with an error that has this code.
     ReplaceReply(String),
+    /// Sends a reply that the scenario has described, or delays the dependency's own reply.
+    Reply(Box<ScriptedReply>),
     /// Forwards the request and holds its reply until the outage ends.
     HoldReply,
     /// Refuses new connections. On a connection that is already open, the current call finishes and
@@ -90,7 +94,9 @@ impl Effect {
             | Self::Redeliver
             | Self::Partition => None,
             Self::LoseReply | Self::ReplaceReply(_) | Self::HoldReply => Some(Side::After),
+            Self::Reply(reply) if reply.is_forwarded => Some(Side::After),
             Self::LoseRequest
+            | Self::Reply(_)
             | Self::ErrorReply(_)
             | Self::Delay(_)
             | Self::Duplicate
@@ -143,6 +149,7 @@ impl fmt::Display for Effect {
             Self::Duplicate => write!(f, "duplicate request"),
             Self::RejectEntry(code) => write!(f, "batch entry rejected with {code}"),
             Self::ReplaceReply(code) => write!(f, "applies requests but responds with {code}"),
+            Self::Reply(reply) => write!(f, "{reply}"),
             Self::HoldReply => write!(f, "applies requests but does not respond"),
             Self::Refuse => write!(f, "refuses connections"),
             Self::Reset => write!(f, "resets connections"),

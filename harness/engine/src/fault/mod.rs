@@ -13,6 +13,7 @@ pub(crate) mod armed;
 mod effect;
 pub(crate) mod inject;
 mod scope;
+mod scripted_reply;
 mod times;
 mod trigger;
 
@@ -25,6 +26,7 @@ use rehearsal_manifest::Manifest;
 pub use effect::{Effect, HoldCondition};
 pub use rehearsal_core::message_filter::MessageFilter;
 pub use scope::{CallFilter, Point, Scope};
+pub use scripted_reply::ScriptedReply;
 pub use times::Times;
 pub use trigger::{Trigger, TriggerError, TriggerNames};
 

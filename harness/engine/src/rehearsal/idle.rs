@@ -39,7 +39,7 @@ use super::observer::Observer;
 use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::progress::Progress;
-use super::queue_admin::QueueAdmin;
+use super::queue_admin::{QueueAdmin, QueueTotals};
 use super::resources::Resources;
 use super::settling::SettleTimer;
 
@@ -296,10 +296,10 @@ impl IdleWaiter {
             .map(|delivery| is_abandoned(&delivery).then_some(delivery))
             .collect();
         // Assume a move if every in-flight delivery is abandoned, the consumed queues are empty,
-        // and a dead-letter queue has messages. The second count is that of the dead letters.
+        // and a dead-letter queue has messages.
         if let Some(abandoned) = abandoned.filter(|abandoned| !abandoned.is_empty())
             && self.unsettled_queues().await?.is_empty()
-            && self.queues.count_messages().await?.1 > 0
+            && self.queues.count_messages().await?.dead > 0
         {
             self.coordinator.redelivery().record_orphans(&abandoned);
         }
@@ -380,7 +380,7 @@ impl IdleWaiter {
             return false;
         }
         let (observed, _) = self.observer.ledger(Ledger::remaining_queue_messages);
-        let has_fewer = |(left, dead): (i64, i64)| left + dead < observed;
+        let has_fewer = |totals: QueueTotals| totals.all() < observed;
         observed > 0 && self.queues.count_messages().await.is_ok_and(has_fewer)
     }
 

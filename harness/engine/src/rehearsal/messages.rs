@@ -146,7 +146,7 @@ pub(super) fn key_of(message: &MessageName) -> String {
 }
 
 /// Returns the placeholder values that depend only on the message's name.
-pub(super) fn message_placeholders(message: &MessageName) -> [(&'static str, String); 4] {
+pub fn message_placeholders(message: &MessageName) -> [(&'static str, String); 4] {
     [
         ("message.name", message.to_string()),
         ("message.key", key_of(message)),

@@ -90,12 +90,14 @@ pub use rehearsal_proxy::call::Conflict;
 pub use rehearsal_proxy::dependency::Partitioning;
 
 pub use coordinator::{
-    AnsweredCall, DeliveryOrder, ExpireError, Hit, LooseEnds, RecordedCall, SurveyedCall,
+    AnsweredCall, DeliveryOrder, ErrorReply, ExpireError, Hit, LooseEnds, Payloads, RecordedCall,
+    ServiceRequest, SurveyedCall,
 };
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
 pub use files::{FileAccess, FilesError, RefusedWrite};
+pub use messages::message_placeholders;
 pub use network::{NetworkError, Sighting, read_sightings};
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
 pub use observer::{Observer, RejectionCause};
@@ -372,6 +374,9 @@ impl Rehearsal {
             .set_order(plan.delivery_order());
         if plan.has_stacks() {
             self.coordinator.call_recording().start_positions();
+        }
+        if plan.keeps_payloads() {
+            self.coordinator.payloads().enable();
         }
         if plan.is_recorded() {
             self.coordinator.call_recording().start();
@@ -819,7 +824,7 @@ impl Rehearsal {
     }
 
     /// Returns the component that answers questions about what has happened so far.
-    pub fn observer(&self) -> &Observer {
+    pub fn observer(&self) -> &Arc<Observer> {
         &self.observer
     }
 
@@ -882,15 +887,6 @@ impl Rehearsal {
         self.coordinator
             .faults()
             .end_outages(Some(dependency))
-            .await
-    }
-
-    /// Waits until the outages of a dependency have ended by themselves and it answers again.
-    /// Returns `false` immediately if it never had an outage, or has one without an end condition.
-    pub async fn wait_for_end_of_outages(&self, dependency: &DependencyName) -> bool {
-        self.coordinator
-            .outages()
-            .wait_until_ended(dependency)
             .await
     }
 
@@ -1100,6 +1096,17 @@ impl Rehearsal {
         // The position is read last, because the snapshot's own entries would count as a change.
         self.snapshot = Some((self.coordinator.history().last(), snapshot.clone()));
         Ok(Ok(snapshot))
+    }
+
+    /// Returns the names of the headers that carry an idempotency key to `service`, in lower case.
+    pub fn key_headers(&self, service: &DependencyName) -> Vec<String> {
+        let routes = self.manifest.dependencies[service].routes().iter();
+        let templates = routes.filter_map(|route| route.key_header.as_ref());
+        let names = templates.map(|template| self.processes.render_for(template, None));
+        names
+            .filter(|name| !name.is_empty())
+            .map(|name| name.to_ascii_lowercase())
+            .collect()
     }
 
     /// Returns the body that `message` had when it was first delivered.

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rehearsal_checker::check::{Account, Evidence, Ledger, count_each};
 use rehearsal_checker::history::{CallGroup, Entry, Event, Tally};
-use rehearsal_core::ids::{CallId, Caller, Incarnation, MessageName, RoleName, StageName};
+use rehearsal_core::ids::{
+    CallId, Caller, DependencyName, Incarnation, MessageName, RoleName, StageName,
+};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::built_in_totals::{EXTERNAL_REPETITIONS, EXTERNAL_REQUESTS};
 use rehearsal_manifest::protocol::CallPattern;
@@ -14,7 +16,7 @@ use rehearsal_manifest::similar_calls_hint;
 use rehearsal_manifest::{Manifest, StageTrigger};
 use rehearsal_process::Logs;
 
-use super::coordinator::Coordinator;
+use super::coordinator::{Coordinator, Payloads, ServiceRequest};
 use super::messages::Contents;
 use super::plan::Plan;
 use super::resources::Resources;
@@ -94,6 +96,40 @@ impl Observer {
     pub fn job_of(&self, message: &MessageName) -> Option<String> {
         let history = self.coordinator.history();
         history.tally(|tally| tally.job(message).map(ToString::to_string))
+    }
+
+    pub fn payloads(&self) -> &Payloads {
+        self.coordinator.payloads()
+    }
+
+    /// Returns the requests that the system sent to `service`, or `None` if they were not all kept.
+    pub fn requests(&self, service: &DependencyName) -> Option<Vec<ServiceRequest>> {
+        let mut requests = self.payloads().requests(service)?;
+        // A request can be sent before the harness knows its job ID.
+        for request in requests.iter_mut().filter(|one| one.messages.is_empty()) {
+            let messages = self.coordinator.messages();
+            request.messages = messages.messages_of_call(&request.call, None);
+        }
+        Some(requests)
+    }
+
+    /// Returns each incarnation that was started, oldest first, with the path of its flushed log.
+    pub fn logs(&self) -> Vec<(Incarnation, PathBuf)> {
+        let directory = self.directory.join("processes");
+        let logs: Vec<_> = self.coordinator.history().read(|entries| {
+            let started = entries.iter().filter_map(|entry| match &entry.event {
+                Event::Started { incarnation, .. } => Some(incarnation),
+                _ => None,
+            });
+            started
+                .map(|process| (process.clone(), directory.join(format!("{process}.log"))))
+                .collect()
+        });
+        for (_, log) in &logs {
+            // Output that is still in its pipe could hold the exception that fails a job.
+            rehearsal_process::flush_log(log);
+        }
+        logs
     }
 
     /// Returns a description if the consumers have stopped and the scenario did not expect that.
@@ -208,11 +244,18 @@ impl Observer {
         }
     }
 
-    /// Returns the ID of each queue message that was sent for `message`, oldest first.
+    /// Returns the ID of each queue message that was sent for `message`, oldest first. Those in
+    /// an output queue are left out.
     pub(super) fn queue_message_ids(&self, message: &MessageName) -> Vec<String> {
+        let is_output = |queue: &str| {
+            let found = self.manifest.find_queue(None, queue);
+            found.is_some_and(|(dependency, name)| self.manifest.is_output_queue(dependency, name))
+        };
         let mut message_ids: Vec<String> = self.coordinator.history().read(|entries| {
             let sent = entries.iter().filter_map(|entry| match &entry.event {
-                Event::Sent { message_id, .. } => Some(message_id.to_string()),
+                Event::Sent {
+                    message_id, queue, ..
+                } if !is_output(queue) => Some(message_id.to_string()),
                 _ => None,
             });
             sent.collect()
@@ -282,25 +325,11 @@ impl Observer {
 
     /// Returns all that the incarnations of a role have printed.
     pub fn output_of(&self, role: &RoleName) -> String {
-        let started: Vec<Incarnation> = self.coordinator.history().read(|entries| {
-            let started = entries.iter().filter_map(|entry| match &entry.event {
-                Event::Started { incarnation, .. } if incarnation.role == *role => {
-                    Some(incarnation.clone())
-                }
-                _ => None,
-            });
-            started.collect()
-        });
-        let logs = self.directory.join("processes");
-        let files = started
-            .iter()
-            .map(|incarnation| logs.join(format!("{incarnation}.log")));
-        let mut printed = Vec::new();
-        for file in files {
-            // Output that is still in its pipe could hold the exception that fails a job.
-            rehearsal_process::flush_log(&file);
-            printed.extend(std::fs::read(file));
-        }
+        let logs = self.logs().into_iter();
+        let printed: Vec<Vec<u8>> = logs
+            .filter(|(process, _)| process.role == *role)
+            .flat_map(|(_, log)| std::fs::read(log))
+            .collect();
         String::from_utf8_lossy(&printed.join(&b'\n')).into_owned()
     }
 

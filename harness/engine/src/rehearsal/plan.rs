@@ -56,6 +56,7 @@ pub struct Plan {
     survey_offset: Option<i64>,
     /// Whether to store complete calls and replies.
     recorded: bool,
+    keeps_payloads: bool,
     has_clock: bool,
     has_stacks: bool,
     snapshots: Option<Arc<Snapshots>>,
@@ -284,6 +285,16 @@ impl Plan {
     ) -> Option<&'m rehearsal_manifest::SubmitSample> {
         let (_, first) = self.messages.first()?;
         manifest.messages.submit_of(Some(&first.kind)).sample()
+    }
+
+    /// Keeps the content of requests, queue messages and error replies. See
+    /// [`Payloads`](super::Payloads).
+    pub fn keep_payloads(&mut self) {
+        self.keeps_payloads = true;
+    }
+
+    pub(super) fn keeps_payloads(&self) -> bool {
+        self.keeps_payloads
     }
 
     pub(super) fn is_recorded(&self) -> bool {

@@ -233,20 +233,36 @@ impl QueueAdmin {
         Ok(())
     }
 
-    /// Returns two counts: the messages in ordinary queues, and the messages in dead-letter queues.
-    pub(super) async fn count_messages(&self) -> Result<(i64, i64), RehearsalError> {
-        let mut left = 0;
-        let mut dead = 0;
+    /// Counts the messages in every queue.
+    pub(super) async fn count_messages(&self) -> Result<QueueTotals, RehearsalError> {
+        let mut totals = QueueTotals::default();
         for (name, dependency) in &self.manifest.dependencies {
             for queue in dependency.config.queues() {
-                let counts = self.dependencies.counts(name, queue).await?;
+                let count = self.dependencies.counts(name, queue).await?.total();
+                *totals.by_queue.entry(queue.clone()).or_default() += count;
                 if dependency.config.is_dead_letter(queue) {
-                    dead += counts.total();
-                } else {
-                    left += counts.total();
+                    totals.dead += count;
+                } else if !self.manifest.is_output_queue(name, queue) {
+                    totals.left += count;
                 }
             }
         }
-        Ok((left, dead))
+        Ok(totals)
+    }
+}
+
+/// The numbers of messages that the queues report.
+#[derive(Default)]
+pub(super) struct QueueTotals {
+    /// The messages that are in neither a dead-letter queue nor an output queue.
+    pub(super) left: i64,
+    pub(super) dead: i64,
+    /// The messages in each queue, by its name in the manifest.
+    pub(super) by_queue: BTreeMap<String, i64>,
+}
+
+impl QueueTotals {
+    pub(super) fn all(&self) -> i64 {
+        self.by_queue.values().sum()
     }
 }

@@ -21,7 +21,7 @@ use super::error::RehearsalError;
 use super::observer::Observer;
 use super::operator::Operator;
 use super::processes::Processes;
-use super::queue_admin::QueueAdmin;
+use super::queue_admin::{QueueAdmin, QueueTotals};
 use super::resources::Resources;
 
 /// The values of all totals at one moment.
@@ -30,6 +30,8 @@ pub struct Snapshot {
     /// The counts of each total, keyed by label. A total without labels has one count, whose key is
     /// the empty string.
     pub totals: BTreeMap<String, TotalValues>,
+    /// The number of messages in each queue, by its name in the manifest.
+    pub queues: BTreeMap<String, i64>,
 }
 
 impl Snapshot {
@@ -82,11 +84,12 @@ impl Snapshotter {
             let counts = self.count_total(name, total).await?;
             snapshot.totals.insert(name.clone(), counts);
         }
-        let (left, dead) = self.count_queues().await?;
+        let queues = self.count_queues().await?;
+        snapshot.queues = queues.by_queue;
         let external_writes = self.observer.evidence(performed_writes);
         for (name, value) in [
-            (LEFT_IN_QUEUE, left),
-            (DEAD_LETTERS, dead),
+            (LEFT_IN_QUEUE, queues.left),
+            (DEAD_LETTERS, queues.dead),
             (EXTERNAL_REQUESTS, external_writes),
         ] {
             snapshot
@@ -168,14 +171,14 @@ impl Snapshotter {
         });
     }
 
-    /// Counts the messages in ordinary queues and in dead-letter queues. Records these counts, and
-    /// also the number of messages that the history predicts.
-    async fn count_queues(&self) -> Result<(i64, i64), RehearsalError> {
-        let (left, dead) = self.queues.count_messages().await?;
+    /// Counts the messages in the queues. Records these counts, and also the number of messages
+    /// that the history predicts.
+    async fn count_queues(&self) -> Result<QueueTotals, RehearsalError> {
+        let queues = self.queues.count_messages().await?;
         // The harness cannot always tell whether a deletion took effect, so the history predicts a
         // range. Accept any count within that range.
         let (min, max) = self.observer.ledger(Ledger::remaining_queue_messages);
-        let held = left + dead;
+        let held = queues.all();
         self.record_count(
             QUEUE_MESSAGES,
             "",
@@ -183,9 +186,9 @@ impl Snapshotter {
             held.clamp(min, max),
         );
         self.record_count(QUEUE_MESSAGES, "", CountSource::Reported, held);
-        self.record_count(LEFT_IN_QUEUE, "", CountSource::Reported, left);
-        self.record_count(DEAD_LETTERS, "", CountSource::Reported, dead);
-        Ok((left, dead))
+        self.record_count(LEFT_IN_QUEUE, "", CountSource::Reported, queues.left);
+        self.record_count(DEAD_LETTERS, "", CountSource::Reported, queues.dead);
+        Ok(queues)
     }
 
     /// Records the stored data of each message that used up its attempts. If a value cannot be

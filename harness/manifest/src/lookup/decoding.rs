@@ -82,7 +82,7 @@ fn select(content: Content, path: &[PathStep]) -> Vec<Content> {
 }
 
 /// Returns all values that match `path`.
-pub(super) fn lookup_all<'v>(value: &'v Value, path: &[PathStep]) -> Vec<&'v Value> {
+pub fn lookup_all<'v>(value: &'v Value, path: &[PathStep]) -> Vec<&'v Value> {
     let mut found = vec![value];
     for step in path {
         found = found

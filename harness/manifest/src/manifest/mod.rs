@@ -623,6 +623,16 @@ impl Manifest {
             .subscriber
     }
 
+    /// Returns whether `queue` only collects the system's results. Its messages are not work that is
+    /// left to do.
+    pub fn is_output_queue(&self, dependency: &DependencyName, queue: &str) -> bool {
+        let config = &self.dependencies[dependency].config;
+        let is_input = |submit: &crate::Submit| matches!(submit, crate::Submit::Queue(to) if to.dependency == *dependency && to.queue == queue);
+        config.is_unconsumed(queue)
+            && !config.is_dead_letter(queue)
+            && !self.messages.submits().any(is_input)
+    }
+
     /// Finds a queue by its name on the server, which may start with a per-rehearsal prefix.
     pub fn find_queue(
         &self,

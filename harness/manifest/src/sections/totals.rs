@@ -18,7 +18,7 @@ use crate::yaml::source::Span;
 /// The names of totals that every system has.
 pub mod built_in_totals {
     /// The number of messages that are visible, in flight or delayed, in queues other than
-    /// dead-letter queues.
+    /// dead-letter queues and output queues.
     pub const LEFT_IN_QUEUE: &str = "left in queue";
     /// The number of messages in dead-letter queues.
     pub const DEAD_LETTERS: &str = "dead letters";
@@ -466,7 +466,8 @@ pub(crate) fn read_terminal<'n>(
 keys! {
     TerminalKeys: "terminal", "Terminal states";
 
-    /// The stage at which this state becomes durable. It must use `after` or `checkpoint`.
+    /// The stage at which this state becomes durable. It must use `after` or `checkpoint`. An HTTP
+    /// error reply does not reach it.
     STAGE("stage") { shape: Text, default: Required, example: "packed" }
     /// Requires the job to have performed an external write exactly once. A write to any route
     /// satisfies this. Use `writes` to require specific routes.

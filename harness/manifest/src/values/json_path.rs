@@ -28,7 +28,11 @@ pub enum JsonPathError {
     Wildcard,
 }
 
-pub(crate) fn parse_json_path(text: &str) -> Result<Vec<PathStep>, JsonPathError> {
+/// Parses a path such as `$.items[0].id`.
+///
+/// # Errors
+/// Fails if `text` is not such a path.
+pub fn parse_json_path(text: &str) -> Result<Vec<PathStep>, JsonPathError> {
     let mut rest = text.strip_prefix('$').ok_or(JsonPathError::NoRoot)?;
     let mut steps = Vec::new();
     while !rest.is_empty() {

@@ -12,9 +12,8 @@ use rehearsal_engine::fault::{Effect, Fault, Point};
 use rehearsal_engine::rehearsal::{ClientResponse, Submission, SubmissionRequest};
 use rehearsal_gherkin::{StepDefinition, StepError};
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::protocol::http::HTTP;
 
-use super::fault::{arm, check_code, fault_step};
+use super::fault::{arm, fault_step};
 use super::parameters::{Frequency, Occurrences};
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
@@ -26,22 +25,15 @@ pub(super) fn faults(manifest: &Arc<Manifest>) -> Vec<Step> {
         definition("loses its request")
             .doc("Drops the submission before it reaches the system, then closes the connection.")
             .example("Given the client loses its request when it submits M1 once")
-            .read_and_run(manifest, at_submission(|()| Effect::LoseRequest), arm),
+            .read_and_run(manifest, at_submission(Effect::LoseRequest), arm),
         definition("loses the reply")
             .doc("Lets the submission take effect, then closes the connection without a response.")
             .example("Given the client loses the reply when it submits M1 once")
-            .read_and_run(manifest, at_submission(|()| Effect::LoseReply), arm),
+            .read_and_run(manifest, at_submission(Effect::LoseReply), arm),
         definition("sends a duplicate request")
             .doc("Delivers the submission to the system twice.")
             .example("Given the client sends a duplicate request when it submits M1 once")
-            .read_and_run(manifest, at_submission(|()| Effect::Duplicate), arm),
-        definition("gets error {word}")
-            .doc(
-                "Responds with this HTTP status instead of forwarding the submission, as a \
-                 gateway might.",
-            )
-            .example("Given the client gets error 503 when it submits M1 once")
-            .read_and_run(manifest, at_submission(Effect::ErrorReply), arm),
+            .read_and_run(manifest, at_submission(Effect::Duplicate), arm),
     ]
 }
 
@@ -50,18 +42,11 @@ fn definition(effect: &str) -> StepDefinition {
     fault_step("the client", effect, "when it submits {target}").fault()
 }
 
-/// Returns the argument parser for a step created by [`definition`]. `effect` builds the effect
-/// from the step's extra parameter, such as an HTTP status.
-fn at_submission<Param>(
-    effect: fn(Param) -> Effect,
-) -> impl Fn(&Manifest, Param, MessageFilter, Frequency) -> Result<Fault, StepError> + Clone {
-    move |_, param, target, frequency| {
-        let effect = effect(param);
-        if let Effect::ErrorReply(code) = &effect {
-            check_code(HTTP, code)?;
-        }
-        Ok(frequency.fault(effect, Point::Submission, target))
-    }
+/// Returns the argument parser for a step created by [`definition`].
+fn at_submission(
+    effect: Effect,
+) -> impl Fn(&Manifest, MessageFilter, Frequency) -> Result<Fault, StepError> + Clone {
+    move |_, target, frequency| Ok(frequency.fault(effect.clone(), Point::Submission, target))
 }
 
 pub(super) fn submissions() -> Vec<Step> {

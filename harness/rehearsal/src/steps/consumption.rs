@@ -15,6 +15,11 @@ use super::count::Count;
 use super::parameters::Frequency;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
+pub(super) const MODE_BECOMES: &str = "consumption becomes {string}";
+pub(super) const MODE_IS: &str = "consumption is {string}";
+pub(super) const STAGE_COUNT: &str = "{stage} was reached {count} time(s)";
+pub(super) const STAGE_VALUE: &str = "{stage} was reached with {string}";
+
 /// The maximum number of messages in one barrier (the step `wait for each other`). The size is
 /// limited because a barrier creates a fault for each pair of messages.
 const MAX_BARRIER_SIZE: usize = 100;
@@ -25,8 +30,8 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::given("consumption is expected to stop")
             .doc(
-                "Allows the system to stop consuming. Without this step, the scenario fails as \
-                 soon as consumption stops.",
+                "Allows the system to stop consuming. Otherwise the scenario fails as soon as \
+                 consumption stops, unless a step checks that it does.",
             )
             .example("Given consumption is expected to stop")
             .run(async |world: &mut ScenarioWorld| {
@@ -76,8 +81,8 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
                 manifest,
                 |_: &Manifest, messages: Messages, _: StageName| check_barrier_size(messages.len()),
             ),
-        StepDefinition::when("consumption becomes {string}")
-            .alias("consumption is {string}")
+        StepDefinition::when(MODE_BECOMES)
+            .alias(MODE_IS)
             .doc("Waits until the system reports this consumption mode.")
             .example("When consumption becomes \"paused\"")
             .run(async |world: &mut ScenarioWorld, mode: String| {
@@ -89,8 +94,9 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
                     .wait_for_mode(&mode)
                     .await
                     .map_err(StepError::harness_error)
-            }),
-        StepDefinition::then("consumption is {string}")
+            })
+            .with_check(manifest, check_has_mode),
+        StepDefinition::then(MODE_IS)
             .doc(
                 "Waits until the system is idle, then checks the consumption mode that it reports.",
             )
@@ -107,13 +113,14 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
                 ensure(actual == expected, || {
                     format!("expected consumption to be {expected:?}, got {actual:?}")
                 })
-            }),
+            })
+            .with_check(manifest, check_has_mode),
     ]
 }
 
 pub(super) fn counts() -> Vec<Step> {
     vec![
-        StepDefinition::then("{stage} was reached {count} time(s)")
+        StepDefinition::then(STAGE_COUNT)
             .doc("Counts how often any message reached the stage. Accepts a number or a range such \
              as `100 to 110`, `at least 4` or `at most 20`.")
             .example("Then received was reached at least 4 times")
@@ -122,7 +129,7 @@ pub(super) fn counts() -> Vec<Step> {
                 let hits = world.stage_hits(&stage, None);
                 expected.check(format!("times that {stage} was reached"), hits.len()).map_err(|error| error.with_entries(hits))
             }),
-        StepDefinition::then("{stage} was reached with {string}")
+        StepDefinition::then(STAGE_VALUE)
             .doc("Checks that the stage captured this value at least once.")
             .example("Then quarantined was reached with \"attempt limit\"")
             .run(async |world: &mut ScenarioWorld, expected_stage: StageName, value: String| {
@@ -217,6 +224,18 @@ pub(super) fn in_flight() -> Vec<Step> {
             },
         ),
     ]
+}
+
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "a step's arguments are owned"
+)]
+fn check_has_mode(manifest: &Manifest, mode: String) -> StepResult {
+    if manifest.consumption.is_some() {
+        return Ok(());
+    }
+    let error = StepError::invalid(format!("cannot tell whether consumption is {mode:?}"));
+    Err(error.with_help("define `consumption.mode` in the manifest"))
 }
 
 fn check_barrier_size(messages: usize) -> StepResult {

@@ -47,6 +47,24 @@ impl Count {
         ))
     }
 
+    /// Like [`Self::check`], for a value from `certain` to `certain + possible`. The result is
+    /// inconclusive, for this `reason`, unless all of these values give the same one.
+    pub(super) fn check_uncertain(
+        self,
+        name: String,
+        certain: usize,
+        possible: usize,
+        reason: &str,
+    ) -> Result<(), StepError> {
+        let fits = |count: usize| self.contains(i64::try_from(count).unwrap_or(i64::MAX));
+        if (certain..=certain + possible).any(|count| fits(count) != fits(certain)) {
+            return Err(StepError::inconclusive(format!(
+                "cannot count the {name}: {reason}"
+            )));
+        }
+        self.check(name, certain)
+    }
+
     /// Returns a row of expected and actual values. If `actual` is in range, both values show the
     /// range, so the row counts as a match.
     pub(super) fn row(self, name: &str, actual: i64) -> Row {
@@ -114,6 +132,19 @@ impl fmt::Display for Count {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn uncertain_value_is_judged_only_if_every_possibility_agrees() {
+        let check = |text: &str| {
+            text.parse::<Count>()
+                .unwrap()
+                .check_uncertain(String::new(), 1, 1, "")
+        };
+        assert!(check("at least 1").is_ok());
+        assert!(matches!(check("1"), Err(StepError::Inconclusive(_))));
+        assert!(matches!(check("2"), Err(StepError::Inconclusive(_))));
+        assert!(matches!(check("3"), Err(StepError::Failed { .. })));
+    }
 
     #[test]
     fn parses_numbers_and_ranges() {

@@ -63,28 +63,6 @@ pub(super) fn new_messages() -> Vec<Step> {
                 .await
             },
         ),
-        StepDefinition::when(format!(
-            "{ENQUEUE_PREFIX} {{queue}} with the content of {{string}}"
-        ))
-        .submission()
-        .also(StepKind::Given)
-        .doc(
-            "Puts the contents of a file directly on the queue. The path is relative to the \
-             manifest.",
-        )
-        .example(
-            "When M16 is put on the queue jobs with the content of \
-             \"features/content/foreign.txt\"",
-        )
-        .run(
-            async |world: &mut ScenarioWorld, message: MessageName, queue: String, file: String| {
-                let path = world.manifest().root.join(file);
-                let body = std::fs::read_to_string(&path).map_err(|error| {
-                    StepError::invalid(format!("cannot read {}: {error}", path.display()))
-                })?;
-                put(world, message, queue, body).await
-            },
-        ),
     ]
 }
 

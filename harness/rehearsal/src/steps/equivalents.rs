@@ -15,6 +15,7 @@ const GROUPS: &[&[&str]] = &[
         "ends",
     ],
     &["made", "makes"],
+    &["received", "receives", "has received", "got", "saw"],
     &["exited", "exits"],
     &["logged", "logs"],
     &["did not", "does not", "do not"],
@@ -33,10 +34,29 @@ const GROUPS: &[&[&str]] = &[
     &["is started", "starts"],
     &["goes down", "is down", "is unavailable"],
     &["recovers", "comes back", "is back"],
-    &["is in", "ends up in", "is moved to"],
-    &["dead-letter", "dead letter"],
+    &["is submitted", "is enqueued", "arrives"],
+    &[
+        "responds with",
+        "returns",
+        "answers with",
+        "answers",
+        "always responds with",
+        "always returns",
+    ],
+    &["exited with code 0", "exits cleanly", "exited cleanly"],
+    &["with code", "with status", "with exit code"],
+    &["is in", "ends up in", "is moved to", "goes to", "lands in"],
+    &["are in", "end up in", "are moved to", "go to", "land in"],
+    &["dead-letter queue", "dead letter queue", "DLQ"],
+    &["in the dead-letter queue", "dead-lettered"],
+    &["on every attempt", "every time", "each time", "both times"],
+    &["exactly once", "only once", "once"],
     &["each message", "every message", "all messages"],
     &["of", "for"],
+    &["respond for", "respond to"],
+    &["no message is", "nothing is"],
+    &["sent 0 times to", "not sent to", "not published to"],
+    &["received no requests", "was not called"],
     &["in queue", "in the queue"],
     // Numbers.
     &["1", "one"],
@@ -46,14 +66,33 @@ const GROUPS: &[&[&str]] = &[
     &["5", "five"],
 ];
 
-/// Returns the fixed groups, and the ways to write each total of the manifest.
+/// Returns the fixed groups, and the ways to write each total, queue and process of the manifest.
 pub(super) fn groups(manifest: &Manifest) -> Vec<Vec<String>> {
     let fixed = GROUPS
         .iter()
         .map(|group| group.iter().map(ToString::to_string).collect());
     let totals = manifest.totals.keys().map(String::as_str);
     let totals = totals.chain(built_in_totals::ALL.iter().copied());
-    fixed.chain(totals.filter_map(forms_of_total)).collect()
+    let queues = manifest
+        .queues()
+        .map(|(_, name)| vec![format!("queue {name}"), format!("{name} queue")]);
+    let instances = manifest.processes.keys().map(|name| {
+        let forms = [
+            "instances of the NAME run",
+            "instances of the NAME are running",
+            "NAMEs run",
+            "NAMEs are running",
+            "NAMEs",
+        ];
+        forms
+            .map(|form| form.replace("NAME", name.as_str()))
+            .to_vec()
+    });
+    let names = totals
+        .filter_map(forms_of_total)
+        .chain(queues)
+        .chain(instances);
+    fixed.chain(names).collect()
 }
 
 /// Returns the forms of a name that has a plural noun: its singular, and a sentence if a participle

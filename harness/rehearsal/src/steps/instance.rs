@@ -50,10 +50,6 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
                 send(world, process, Signal::SIGCONT).await
             }),
-        StepDefinition::when("the {process} holding {message} gets/receives {signal}")
-            .doc("Sends the signal to the instance that has the message in flight.")
-            .example("When the worker holding M3 gets SIGTERM")
-            .run(send_to_holder),
         StepDefinition::when("the {process} holding {message} is suspended permanently")
             .with_synonyms(
                 "stopped forever hangs freezes frozen paused never continues sigstop stuck",
@@ -73,29 +69,7 @@ pub(super) fn definitions() -> Vec<Step> {
                     suspension.await.map_err(StepError::harness_error)
                 },
             ),
-        StepDefinition::when("the {process} holding {message} is killed")
-            .doc(
-                "Sends SIGKILL to the instance that has the message in flight. The harness \
-                 restarts it.",
-            )
-            .example("When the worker holding M3 is killed")
-            .run(
-                async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
-                    send_to_holder(world, process, message, Signal::SIGKILL).await
-                },
-            ),
     ]
-}
-
-async fn send_to_holder(
-    world: &mut ScenarioWorld,
-    process: ProcessRef,
-    message: MessageName,
-    signal: Signal,
-) -> StepResult {
-    let holder = holder(world, &process, &message).await?;
-    let sent = world.running().await?.signal_one(holder, signal);
-    sent.await.map_err(StepError::harness_error)
 }
 
 pub(super) async fn send(

@@ -8,6 +8,7 @@ use super::{Messages, ScenarioWorld, Step, StepResult};
 
 /// The expression of the step that declares messages.
 pub(super) const DECLARE_MESSAGES: &str = "the messages {messages}";
+pub(super) const SET_CONTENT: &str = "{messages} carry/carries {kind} content";
 
 pub(super) fn definitions() -> Vec<Step> {
     vec![
@@ -20,7 +21,7 @@ pub(super) fn definitions() -> Vec<Step> {
             )
             .example("Given the messages M1 to M5")
             .run(declare),
-        StepDefinition::given("{messages} carry/carries {kind} content")
+        StepDefinition::given(SET_CONTENT)
             .alias("{messages} is/are {kind}")
             .doc("Sets the content of the messages to an entry of `messages.kinds`.")
             .example("Given M3 is poison")
@@ -47,19 +48,6 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld| {
                 submit(world, &world.declared(), Concurrency::Auto).await
             }),
-        StepDefinition::when("all messages are submitted {int} at a time")
-            .submission()
-            .with_synonyms("submit send parallel concurrently at once together sequentially")
-            .doc("Submits all declared messages, N at a time.")
-            .example("When all messages are submitted 16 at a time")
-            .run(async |world: &mut ScenarioWorld, concurrency: usize| {
-                if concurrency == 0 {
-                    return Err(StepError::invalid(
-                        "the number of concurrent submissions must be at least 1",
-                    ));
-                }
-                submit(world, &world.declared(), Concurrency::Exactly(concurrency)).await
-            }),
         StepDefinition::when("{messages} is/are submitted")
             .alias("the client submits {messages}")
             .submission()
@@ -80,13 +68,13 @@ pub(crate) async fn declare(world: &mut ScenarioWorld, messages: Messages) -> St
 }
 
 pub(crate) async fn submit_in_order(world: &mut ScenarioWorld, messages: Messages) -> StepResult {
-    submit(world, &messages, Concurrency::Exactly(1)).await
+    submit(world, &messages, Concurrency::One).await
 }
 
 /// The number of concurrent submissions.
 #[derive(Clone, Copy)]
 enum Concurrency {
-    Exactly(usize),
+    One,
     /// Submits [`DEFAULT_CONCURRENCY`] messages at a time if there are more than [`MAX_SEQUENTIAL`]
     /// and their order does not matter. Otherwise submits one at a time.
     Auto,
@@ -107,9 +95,8 @@ async fn submit(
     };
     let in_order = world.running().await?.client().submits_in_order();
     let concurrency = match concurrency {
-        Concurrency::Exactly(count) => count,
-        Concurrency::Auto if in_order || messages.len() <= MAX_SEQUENTIAL => 1,
-        Concurrency::Auto => DEFAULT_CONCURRENCY,
+        Concurrency::Auto if !in_order && messages.len() > MAX_SEQUENTIAL => DEFAULT_CONCURRENCY,
+        Concurrency::Auto | Concurrency::One => 1,
     };
     if concurrency == 1 {
         for message in messages {

@@ -1,11 +1,14 @@
 //! The built-in step definitions. Each one parses its arguments and calls into
 //! [`rehearsal_engine::rehearsal`].
 
+mod allowance;
 mod call_count;
 mod call_pattern;
+mod cause;
 mod checks;
 mod client;
 mod consumption;
+mod content;
 mod count;
 mod enqueue;
 mod equivalents;
@@ -22,9 +25,13 @@ mod outage;
 mod outcome;
 mod parameters;
 mod partition;
+mod phrase;
 mod process;
+mod queue;
 mod receipt;
+mod reply;
 mod request;
+mod sequence;
 mod setting;
 mod stage_hit;
 #[cfg(test)]
@@ -58,6 +65,7 @@ type StepResult = Result<(), StepError>;
 type Messages = Vec<MessageName>;
 
 const TOTALS_GROUP: &str = "totals";
+const QUEUES_GROUP: &str = "queues";
 
 /// Returns the built-in steps for this manifest.
 pub fn built_in_library(manifest: &Arc<Manifest>) -> StepLibrary<ScenarioWorld> {
@@ -133,8 +141,8 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("faults", faults(fault::other_faults(manifest))),
         ("faults", faults(fault::recoveries())),
         ("outages", faults(outage::proxy_outages(manifest))),
+        ("outages", faults(reply::definitions(manifest))),
         ("outages", faults(outage::reply_outages(manifest))),
-        ("outages", faults(request::failures(manifest))),
         ("outages", faults(outage::server_outages(manifest))),
         ("consumption", consumption::modes(manifest)),
         ("consumption", consumption::counts()),
@@ -151,11 +159,13 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("processes", faults(instance::definitions())),
         (ORDER, waiting::definitions()),
         (ORDER, outcome::conditions()),
+        (ORDER, queue::conditions(manifest)),
         (ORDER, observation::live_steps()),
         (ORDER, waiting::live_steps()),
         (ORDER, visibility::definitions(manifest)),
         (ORDER, expiry::definitions()),
         (ORDER, stage_hit::counts()),
+        (ORDER, sequence::definitions(manifest)),
         (ORDER, receipt::definitions()),
         (ORDER, stage_hit::captures(manifest)),
         ("settings", setting::preflight()),
@@ -164,8 +174,11 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         (TOTALS_GROUP, total::definitions(manifest)),
         (TOTALS_GROUP, total::single_totals(manifest)),
         (TOTALS_GROUP, outcome::definitions(manifest)),
+        (QUEUES_GROUP, queue::definitions(manifest)),
         ("calls", call_count::definitions(manifest)),
         ("calls", request::counts(manifest)),
+        ("calls", request::writes(manifest)),
+        ("calls", request::contents(manifest)),
         ("operator", operator::definitions()),
         ("operator", observation::idle_steps()),
         ("exploration", exploration::definitions(manifest)),

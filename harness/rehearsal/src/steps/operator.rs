@@ -36,13 +36,13 @@ pub(super) fn definitions() -> Vec<Step> {
             ),
         StepDefinition::then("the operator may not run {command} for {message}")
             .also(StepKind::When)
-            .doc("Runs an operator command for the message. The command must fail.")
+            .doc("Waits until the system is idle, then runs an operator command for the message. The command must fail.")
             .example("Then the operator may not run replay for M3")
             .run(
                 async |world: &mut ScenarioWorld, command: String, message: MessageName| {
                     world.check_declared([&message])?;
                     let result = world
-                        .running()
+                        .wait_until_idle()
                         .await?
                         .operator()
                         .run_command(&command, Some(&message), None)

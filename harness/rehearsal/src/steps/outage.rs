@@ -1,6 +1,7 @@
 //! Outages: periods during which a dependency fails some or all calls.
 //!
-//! An optional table below the step restricts which calls the outage affects and when. The table's
+//! The end of the step can name the messages and the extent of the outage. An optional table below
+//! the step restricts which calls the outage affects and when. The table's
 //! keys are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`.
 
 use std::collections::BTreeSet;
@@ -8,13 +9,16 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
 use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_engine::fault::{CallFilter, Effect, Fault, Point, Times, Trigger, TriggerNames};
+use rehearsal_engine::fault::{
+    CallFilter, Effect, Fault, Point, ScriptedReply, Times, Trigger, TriggerNames,
+};
 use rehearsal_gherkin::{
     Argument, StepDefinition, StepError, StepIssue, StepKind, Table, parse_messages,
 };
 use rehearsal_manifest::protocol::Capability;
 use rehearsal_manifest::{Manifest, Stage};
 
+use super::parameters::Extent;
 use super::total::check_total;
 use super::{ScenarioWorld, Step, StepResult, call_pattern};
 
@@ -31,35 +35,34 @@ const RESTARTS: &str = "the {dependency} is restarted";
 pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(
-            "refuses connections",
+            &["refuses connections", "goes down"],
             "Refuses new connections. Open connections can complete at most one more call. If the \
              scenario counts calls to this dependency, new connections are accepted and then \
              reset, so that they can be recorded.",
         )
-        .alias("the {dependency} goes down")
         .with_synonyms(
             "down unavailable unreachable offline outage away stopped fails lost disconnected",
         )
         .example("When the partner refuses connections")
         .read_and_run(manifest, outage_parser(|()| Effect::Refuse), start_outage),
         definition(
-            "resets connections",
+            &["resets connections"],
             "Resets open connections immediately, and new ones at their first call.",
         )
         .with_synonyms("reset drops broken connection")
         .example("When the partner resets connections")
         .read_and_run(manifest, outage_parser(|()| Effect::Reset), start_outage),
         definition(
-            "hangs",
+            &["hangs"],
             "Holds all traffic until the outage ends, then forwards it. This includes logins, \
              heartbeats and pub/sub messages. An outage that selects or counts calls holds only \
              those calls.",
         )
-        .with_synonyms("slow stuck unresponsive")
+        .with_synonyms("stuck unresponsive")
         .example("When the partner hangs")
         .read_and_run(manifest, outage_parser(|()| Effect::Hang), start_outage),
         definition(
-            "drops all traffic",
+            &["drops all traffic"],
             "Drops all requests. They get no reply, even after the outage ends.",
         )
         .with_synonyms("timeout times timed out silent drops blackhole hangs")
@@ -70,7 +73,7 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             start_outage,
         ),
         definition(
-            "is/becomes read-only",
+            &["is/becomes read-only"],
             "Rejects writes with SQLSTATE 25006, or error 1290 in MySQL. Reads still succeed.",
         )
         .with_synonyms("readonly failover replica")
@@ -83,21 +86,7 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
 pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(
-            "responds/replies/fails with {int}",
-            "Responds to every call with this HTTP status instead of forwarding it.",
-        )
-        .with_synonyms(
-            "returns return responds responding replies error errors fails status throttles",
-        )
-        .alias("the {dependency} returns {int}")
-        .example("When the partner responds with 503")
-        .read_and_run(
-            manifest,
-            outage_parser(|code| Effect::ErrorReply(status(code))),
-            start_outage,
-        ),
-        definition(
-            "responds/replies/fails with {string}",
+            &["responds/replies/fails with {string}"],
             "Responds to every call with this error, such as an SQLSTATE or an SQS error name, \
              instead of forwarding it.",
         )
@@ -107,7 +96,7 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         .example("When the database responds with \"53300\"")
         .read_and_run(manifest, outage_parser(Effect::ErrorReply), start_outage),
         definition(
-            "applies requests but drops the connection",
+            &["applies requests but drops the connection"],
             "Forwards each call, then closes the connection without a reply.",
         )
         .example("When the partner applies requests but drops the connection")
@@ -117,8 +106,8 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             start_outage,
         ),
         definition(
-            "applies requests but does not respond",
-            "Forwards each call, but holds the reply until the outage ends.",
+            &["applies requests but does not respond", "times out"],
+            "Forwards each call, but holds the reply until the outage ends. With a number of requests, holds each reply until the caller gives up.",
         )
         .example("When the partner applies requests but does not respond")
         .read_and_run(
@@ -127,17 +116,7 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             start_outage,
         ),
         definition(
-            "applies requests but responds with {int}",
-            "Forwards each call, but replaces the reply with this HTTP status.",
-        )
-        .example("When the partner applies requests but responds with 502")
-        .read_and_run(
-            manifest,
-            outage_parser(|code| Effect::ReplaceReply(status(code))),
-            start_outage,
-        ),
-        definition(
-            "applies requests but responds with {string}",
+            &["applies requests but responds with {string}"],
             "Forwards each call, but replaces the reply with this error.",
         )
         .example("When the queue applies requests but responds with \"InternalFailure\"")
@@ -148,21 +127,21 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
 /// Returns the outages that affect the real server, and the step that ends an outage.
 pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        definition(
+        server_definition(
             "freezes",
             "Suspends the dependency's server with SIGSTOP. The scenario gets a dedicated server.",
         )
         .with_synonyms("frozen paused pause")
         .example("When the database freezes")
-        .read_and_run(manifest, outage_parser(|()| Effect::Freeze), start_outage),
-        definition(
+        .read_and_run(manifest, server_parser(Effect::Freeze), start_server_outage),
+        server_definition(
             "crashes",
             "Kills the dependency's server. When the outage ends, the server restarts with the \
              data that it had acknowledged. The scenario gets a dedicated server.",
         )
         .with_synonyms("crash kill sigkill")
         .example("When the database crashes")
-        .read_and_run(manifest, outage_parser(|()| Effect::Crash), start_outage),
+        .read_and_run(manifest, server_parser(Effect::Crash), start_server_outage),
         StepDefinition::when(RESTARTS)
             .doc(
                 "Kills the dependency's server, starts it again and waits until it answers again. \
@@ -200,45 +179,143 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("Ends all outages of the dependency and waits until it answers again.")
             .example("When the partner recovers")
             .run(end_outage),
-        StepDefinition::when("the outage of the {dependency} has ended")
-            .fault_follow_up()
-            .doc(
-                "Waits until every outage of the dependency has met its `until` condition and the \
-                 dependency answers again.",
-            )
-            .example("When the outage of the partner has ended")
-            .run(wait_for_end_of_outages),
     ]
 }
 
+/// Creates an outage that can be written in each of `wordings`, with or without its messages and its
+/// extent.
 #[track_caller]
-fn definition(behavior: &str, doc: &str) -> StepDefinition {
-    let table = "An optional table can set `only`, `of`, `for`, `one message in`, `from`, `until` \
-                 and `optional`.";
+pub(super) fn definition(wordings: &[&str], doc: &str) -> StepDefinition {
+    const ENDINGS: [&str; 6] = [
+        " for {target} {extent}",
+        "",
+        " for {target}",
+        " {extent}",
+        " {extent} for {target}",
+        " for {target}, {extent}",
+    ];
+    let mut expressions = wordings
+        .iter()
+        .flat_map(|wording| ENDINGS.map(|ending| format!("the {{dependency}} {wording}{ending}")));
+    let main = StepDefinition::given(expressions.next().unwrap_or_default());
+    expressions
+        .fold(main, StepDefinition::alias)
+        .also(StepKind::When)
+        .doc(format!("{doc} {TABLE_DOC}"))
+}
+
+#[track_caller]
+fn server_definition(behavior: &str, doc: &str) -> StepDefinition {
     let definition = StepDefinition::given(format!("the {{dependency}} {behavior}"));
     definition
         .also(StepKind::When)
-        .doc(format!("{doc} {table}"))
+        .doc(format!("{doc} {TABLE_DOC}"))
+}
+
+const TABLE_DOC: &str = "An optional table can set `only`, `of`, `for`, `one message in`, `from`, `until` \
+                         and `optional`.";
+
+/// An outage, and the messages that each get a copy of it.
+pub(super) struct ScopedOutage {
+    fault: Fault,
+    target: MessageFilter,
+}
+
+impl ScopedOutage {
+    pub(super) fn new(
+        mut fault: Fault,
+        target: MessageFilter,
+        extent: Extent,
+    ) -> Result<Self, StepError> {
+        if target != MessageFilter::Any && fault.scope.messages != MessageFilter::Any {
+            return Err(
+                StepError::invalid("both the step and its row `for` select messages")
+                    .with_help("remove one of them"),
+            );
+        }
+        match extent.until {
+            None => {}
+            // These effects hold a call until the outage ends, which the last call does at once.
+            Some(Trigger::Calls(_)) if fault.effect == Effect::Hang => {
+                let error = StepError::invalid("a hang cannot end after a number of requests");
+                return Err(
+                    error.with_help("write `times out`, or give a duration, as in `for 3s`")
+                );
+            }
+            Some(until @ Trigger::Calls(_)) => {
+                fault.effect = match fault.effect {
+                    Effect::HoldReply => {
+                        Effect::Reply(ScriptedReply::delayed(ScriptedReply::NEVER).into())
+                    }
+                    // A proxy cannot count the connections that the kernel refuses.
+                    Effect::Refuse => Effect::Reset,
+                    other => other,
+                };
+                fault.until.push(until);
+            }
+            Some(until) => fault.until.push(until),
+        }
+        fault.optional |= extent.optional;
+        Ok(Self { fault, target })
+    }
 }
 
 /// Returns the argument parser for a step created by [`definition`]. `effect` builds the effect
-/// from the step's extra parameter, such as an HTTP status.
+/// from the step's extra parameter, such as an error name.
 fn outage_parser<Param: Argument>(
     effect: fn(Param) -> Effect,
-) -> impl Fn(&Manifest, DependencyName, Param, Option<Table>) -> Result<Fault, Vec<StepIssue>> + Clone
-{
-    let is_status = Param::KINDS.contains(&"int");
-    move |manifest, dependency, param, table| {
+) -> impl Fn(
+    &Manifest,
+    DependencyName,
+    Param,
+    MessageFilter,
+    Extent,
+    Option<Table>,
+) -> Result<ScopedOutage, Vec<StepIssue>>
++ Clone {
+    move |manifest, dependency, param, target, extent, table| {
+        let fault = outage(
+            manifest,
+            dependency,
+            (effect(param), false),
+            table.as_ref(),
+            |_| false,
+        )?;
+        Ok(ScopedOutage::new(fault, target, extent)?)
+    }
+}
+
+fn server_parser(
+    effect: Effect,
+) -> impl Fn(&Manifest, DependencyName, Option<Table>) -> Result<Fault, Vec<StepIssue>> + Clone {
+    move |manifest, dependency, table| {
         outage(
             manifest,
             dependency,
-            (effect(param), is_status),
+            (effect.clone(), false),
             table.as_ref(),
+            |_| false,
         )
     }
 }
 
-async fn start_outage(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
+pub(super) async fn start_outage(
+    world: &mut ScenarioWorld,
+    ScopedOutage { fault, target }: ScopedOutage,
+) -> StepResult {
+    let Some(messages) = world.selected(&target) else {
+        return world.start_outage(fault).await;
+    };
+    // An outage has one count of calls, but `once` applies to each message.
+    for message in messages {
+        let mut outage = fault.clone();
+        outage.scope.messages = MessageFilter::Only(vec![message]);
+        world.start_outage(outage).await?;
+    }
+    Ok(())
+}
+
+async fn start_server_outage(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
     world.start_outage(outage).await
 }
 
@@ -263,27 +340,6 @@ pub(crate) async fn end_outage(
     Ok(())
 }
 
-async fn wait_for_end_of_outages(
-    world: &mut ScenarioWorld,
-    dependency: DependencyName,
-) -> StepResult {
-    // An outage can last longer than `limits.idle`, so allow most of the step's time.
-    let timeout = world.manifest().limits.step.mul_f64(0.9);
-    let ended = world.running().await?.wait_for_end_of_outages(&dependency);
-    match tokio::time::timeout(timeout, ended).await {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(StepError::invalid(format!(
-            "cannot wait for the {dependency}: it has no outage, or one that never ends by itself"
-        ))
-        .with_help(format!(
-            "add an `until` row to the outage, or use `When the {dependency} recovers`"
-        ))),
-        Err(_) => Err(StepError::timed_out(format!(
-            "the outage of the {dependency} did not end within {timeout:?}"
-        ))),
-    }
-}
-
 /// Builds an outage that affects all calls to a dependency. It lasts until a step ends it.
 pub(crate) fn unconditional_outage(
     manifest: &Manifest,
@@ -291,13 +347,8 @@ pub(crate) fn unconditional_outage(
     effect: Effect,
     is_status: bool,
 ) -> Result<Fault, StepError> {
-    outage(manifest, dependency, (effect, is_status), None)
+    outage(manifest, dependency, (effect, is_status), None, |_| false)
         .map_err(|mut errors| errors.swap_remove(0).into())
-}
-
-fn status(code: i64) -> String {
-    // `check_reply` rejects a status that is out of range.
-    u16::try_from(code).unwrap_or(0).to_string()
 }
 
 /// Checks that the dependency can return this status or error.
@@ -329,11 +380,13 @@ struct Options {
 
 /// Builds an outage from a step and its table, or returns every error that they contain.
 /// `is_status` is true if the step specifies an HTTP status instead of an error name.
-fn outage(
+/// `is_handled` selects the rows that the caller has read itself.
+pub(super) fn outage(
     manifest: &Manifest,
     dependency: DependencyName,
     (effect, is_status): (Effect, bool),
     table: Option<&Table>,
+    is_handled: fn(&str) -> bool,
 ) -> Result<Fault, Vec<StepIssue>> {
     let mut errors = into_errors(check_effect(manifest, &dependency, &effect, is_status));
     if let Effect::ErrorReply(reply) | Effect::ReplaceReply(reply) = &effect {
@@ -358,6 +411,9 @@ fn outage(
         errors.push(error.with_help(OPTIONS_HELP).into());
     }
     for (row, (key, value)) in rows.into_iter().flatten().enumerate() {
+        if is_handled(key) {
+            continue;
+        }
         let result = read_row(manifest, &names, &mut outage, (key, value));
         errors.extend(result.err().map(|error| StepIssue::from(error).at_row(row)));
     }
@@ -429,8 +485,8 @@ fn read_row(
     Ok(())
 }
 
-const OPTIONS_HELP: &str =
-    "the options are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`";
+const OPTIONS_HELP: &str = "the options are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`; a step with a \
+     status also takes `header NAME`, `body` and `delay`";
 
 fn check_effect(
     manifest: &Manifest,

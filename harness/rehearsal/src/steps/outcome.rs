@@ -9,10 +9,9 @@ use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_engine::rehearsal::Rehearsal;
 use rehearsal_gherkin::{StepDefinition, StepError};
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::built_in_totals::{DEAD_LETTERS, LEFT_IN_QUEUE};
 
 use super::count::Count;
-use super::total::{check_observable, check_total, latest_entry};
+use super::total::{check_total, latest_entry};
 use super::waiting::{wait_for_count, wait_for_stage};
 use super::{Messages, ScenarioWorld, Step, StepResult};
 
@@ -21,6 +20,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::then("{messages} finished as {state}")
             .alias("{messages} is/are {state}")
             .alias("{messages} is/are marked as {state}")
+            .alias("{messages} is/are {state} exactly once")
             .with_synonyms("done finally processed exactly succeeded")
             .doc(
                 "Checks that each message is in this terminal state and no other. States from \
@@ -104,14 +104,6 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
                     Ok(())
                 }
             }),
-        StepDefinition::then("{messages} is/are in the dead-letter queue")
-            .with_synonyms("dlq moved")
-            .doc(
-                "Checks that a dead-letter queue holds each message. If other queues hold \
-                 messages too, the scenario is inconclusive.",
-            )
-            .example("Then M1 is in the dead-letter queue")
-            .run(check_dead_letters),
     ]
 }
 
@@ -122,11 +114,6 @@ pub(super) fn conditions() -> Vec<Step> {
             .doc("Waits until at least N messages are in this terminal state.")
             .example("When 2 messages are completed")
             .run(wait_for_finished),
-        // Only the counts of an idle system tell which message is a dead letter.
-        StepDefinition::when("{messages} is/are in the dead-letter queue")
-            .doc("Waits until the system is idle. A dead-letter queue must then hold each message.")
-            .example("When M1 is in the dead-letter queue")
-            .run(check_dead_letters),
     ]
 }
 
@@ -225,34 +212,5 @@ fn check_has_label(manifest: &Manifest, state: &str, label: &str) -> StepResult 
     match manifest.totals.get(state) {
         Some(total) if !total.labels.is_empty() => check_total(manifest, state, Some(label)),
         _ => Ok(()),
-    }
-}
-
-/// Checks that a dead-letter queue holds each message.
-///
-/// No call shows a move to a dead-letter queue, so the check is indirect. A message must be a dead
-/// letter if it was sent and not deleted, the dead-letter queues are not empty, and all other
-/// queues are empty.
-async fn check_dead_letters(world: &mut ScenarioWorld, messages: Messages) -> StepResult {
-    world.check_submitted(&messages).await?;
-    check_observable(world, DEAD_LETTERS)?;
-    let snapshot = world.snapshot().await?;
-    let absent = world.running().await?.observer().ledger(|ledger| {
-        let is_queued = |message: &MessageName| {
-            ledger
-                .accounts
-                .get(message)
-                .is_some_and(|account| !account.undeleted().is_empty())
-        };
-        messages
-            .iter()
-            .find(|message| snapshot.total(DEAD_LETTERS, None) == 0 || !is_queued(message))
-    });
-    match absent {
-        Some(message) => Err(failure(world, message, "is not in a dead-letter queue")),
-        None if snapshot.total(LEFT_IN_QUEUE, None) > 0 => Err(StepError::inconclusive(
-            "cannot tell which messages are dead letters, because other queues hold messages too",
-        )),
-        None => Ok(()),
     }
 }

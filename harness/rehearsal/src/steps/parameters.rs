@@ -1,5 +1,5 @@
-//! The step parameters that this crate adds: names from the manifest, `{target}`, `{times}`,
-//! `{count}` and `{call}`.
+//! The step parameters that this crate adds: names from the manifest, and types such as
+//! `{target}`, `{times}` and `{count}`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use rehearsal_core::call::Side;
 use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_engine::fault::{Effect, Fault, Point, Times};
+use rehearsal_engine::fault::{Effect, Fault, Point, Times, Trigger};
 use rehearsal_explore::FaultKind;
 use rehearsal_gherkin::{
     Argument, Inputs, MESSAGES, ParameterType, Parameters, Value, parse_messages,
@@ -16,8 +16,16 @@ use rehearsal_manifest::{Manifest, Observation, Pattern, StageTrigger, built_in_
 
 use super::count::Count;
 use super::exploration::DAMAGE;
+use super::phrase;
+use super::queue::Place;
+use super::request::write_stages;
 
 const TIMES: &str = r"(?:if reached|(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?)";
+/// The forms of `{extent}` that `{times}` lacks.
+const REQUESTS: &str =
+    r"(?:(?:to|for|on) )?(?:the first(?: (\d+))?|(every|each|all)) (?:request|attempt|call)s?";
+const THEN_SUCCEEDS: &str = ",? (?:and )?then (?:succeeds|recovers)";
+const PERIOD: &str = r"for \d[\d.]* ?[a-z]+";
 /// The suffix of `{times}` that lets the scenario pass even if the fault never triggers.
 const OPTIONAL_SUFFIX: &str = "if reached";
 const ONCE_OR_TWICE: &str = r"(?:at least |at most |exactly )?(?:once|twice)";
@@ -52,8 +60,11 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
         .into_iter()
         .fold(names, with_keywords)
         .with_types(parameter_types())
+        .with_types(phrase_types(manifest))
         .with_quoted_values("stage")
         .with("pattern", calls_of_stages(manifest).into_keys())
+        .with("write", write_stages(manifest).map(|(name, ..)| name))
+        .with("order", ["before", "after"])
         .with("side", ["at", "before", "after"])
         .with(
             "outcome",
@@ -217,6 +228,8 @@ fn parameter_types() -> [ParameterType; 7] {
             pattern: COUNT.to_owned(),
             expected: "`4`, `2 to 4` (in ascending order), `at most 4` or `at least 2`; `at least 0` cannot fail",
             parse: |text| {
+                // An alias can omit the parameter.
+                let text = if text.is_empty() { "at least 1" } else { text };
                 let is_count = COUNT_REGEX.is_match(text) && text.parse::<Count>().is_ok();
                 is_count.then(|| Value::Text(text.to_owned()))
             },
@@ -255,6 +268,59 @@ fn parameter_types() -> [ParameterType; 7] {
     ]
 }
 
+/// Returns the parameter types whose value is a phrase of several words.
+fn phrase_types(manifest: &Manifest) -> [ParameterType; 5] {
+    let requests = REQUESTS
+        .replace(r"(\d+)", r"\d+")
+        .replace("(every", "(?:every");
+    [
+        ParameterType {
+            kind: "extent",
+            display_name: "extent of an outage",
+            pattern: format!(
+                "(?:{TIMES}|(?:{requests}|{PERIOD})(?:, {OPTIONAL_SUFFIX})?)(?:{THEN_SUCCEEDS})?"
+            ),
+            expected: "`once`, `twice`, `for the first 3 requests`, `every time` or `for 5s`; to fail a \
+                       later request, use `gets error` at a stage",
+            parse: |text| Extent::parse(text).map(|_| Value::Text(text.to_owned())),
+        },
+        ParameterType {
+            kind: "reply",
+            display_name: "reply",
+            pattern: phrase::reply_pattern(),
+            expected: "a status such as `429`; describe the rest in a table below the step, with rows \
+                       such as `| header Retry-After | 3 |`, `| body | busy |` and `| delay | 2s |`",
+            parse: |text| phrase::reply_rows(text).map(|_| Value::Text(text.to_owned())),
+        },
+        ParameterType {
+            kind: "content",
+            display_name: "description of content",
+            pattern: phrase::content_pattern(),
+            expected: "a table below the step, with rows such as `| header Accept | text/plain |` and \
+                       `| $.amount | 100 |`",
+            parse: |text| {
+                phrase::CONTENT
+                    .rows(text)
+                    .map(|_| Value::Text(text.to_owned()))
+            },
+        },
+        ParameterType {
+            kind: "service",
+            display_name: "service",
+            pattern: r"[A-Za-z][A-Za-z0-9_-]*".to_owned(),
+            expected: "the name of an HTTP dependency",
+            parse: |text| (!text.contains(' ')).then(|| Value::Text(text.to_owned())),
+        },
+        ParameterType {
+            kind: "place",
+            display_name: "queue",
+            pattern: Place::pattern(manifest),
+            expected: "a queue such as `the queue orders` or `the dead-letter queue`",
+            parse: |text| Place::name(text).map(|name| Value::Text(name.to_owned())),
+        },
+    ]
+}
+
 fn anchored(pattern: &str) -> Regex {
     Regex::new(&format!("^(?:{pattern})$")).expect("the pattern is valid")
 }
@@ -289,6 +355,53 @@ impl Frequency {
 
 impl Argument for Frequency {
     const KINDS: &[&str] = &["times"];
+
+    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+        Self::parse(inputs.text()?)
+    }
+}
+
+/// The `{extent}` parameter: how long an outage lasts.
+#[derive(Debug, PartialEq)]
+pub(super) struct Extent {
+    /// `None` lets it last until a step or its table ends it.
+    pub(super) until: Option<Trigger>,
+    /// Whether the scenario can pass if the outage affects no call.
+    pub(super) optional: bool,
+}
+
+impl Extent {
+    fn parse(text: &str) -> Option<Self> {
+        static REQUESTS_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(REQUESTS));
+        static ENDING: LazyLock<Regex> =
+            LazyLock::new(|| anchored(&format!("(.+?){THEN_SUCCEEDS}")));
+        // These words only spell out what the extent implies.
+        if let Some(ending) = ENDING.captures(text) {
+            return Self::parse(&ending[1]).filter(|extent| extent.until.is_some());
+        }
+        let stripped = text.strip_suffix(OPTIONAL_SUFFIX);
+        let text = stripped.map_or(text, |rest| rest.trim_end_matches(", "));
+        let until = if let Some(requests) = REQUESTS_REGEX.captures(text) {
+            let count = requests.get(1).map_or("1", |count| count.as_str());
+            let count = count.parse().ok().filter(|count| *count > 0)?;
+            requests.get(2).is_none().then_some(Trigger::Calls(count))
+        } else if let Some(period) = text.strip_prefix("for ") {
+            let period = rehearsal_core::duration::parse(period).ok();
+            Some(Trigger::Time(period.filter(|period| !period.is_zero())?))
+        } else {
+            match parse_times(text)? {
+                Times::First(count) if !text.is_empty() => Some(Trigger::Calls(count)),
+                Times::First(_) | Times::Every => None,
+                Times::Nth(_) | Times::From(_) | Times::Among(_) => return None,
+            }
+        };
+        let optional = stripped.is_some();
+        Some(Self { until, optional })
+    }
+}
+
+impl Argument for Extent {
+    const KINDS: &[&str] = &["extent"];
 
     fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
         Self::parse(inputs.text()?)
@@ -357,6 +470,21 @@ mod tests {
         let frequency = Frequency::parse("if reached").unwrap();
         assert_eq!(frequency.times, Times::First(1));
         assert!(frequency.optional);
+    }
+
+    #[test]
+    fn outage_without_an_extent_lasts() {
+        let until = |text| Extent::parse(text).map(|extent| extent.until);
+        for text in ["", "if reached", "every time", "to every request"] {
+            assert_eq!(until(text), Some(None), "{text}");
+        }
+        assert_eq!(until("the first request"), Some(Some(Trigger::Calls(1))));
+        for text in ["twice", "for the first 2 requests, if reached"] {
+            assert_eq!(until(text), Some(Some(Trigger::Calls(2))), "{text}");
+        }
+        let period = std::time::Duration::from_secs(5);
+        assert_eq!(until("for 5 seconds"), Some(Some(Trigger::Time(period))));
+        assert_eq!(until("the 2nd time"), None);
     }
 
     #[test]

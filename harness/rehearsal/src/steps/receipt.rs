@@ -4,9 +4,11 @@ use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{Incarnation, MessageName, RoleName};
 use rehearsal_gherkin::{StepDefinition, StepError};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::count::Count;
+use super::process::wait_for_exits;
+use super::queue::{Place, queue_messages};
 use super::{Messages, ScenarioWorld, Step};
 
 pub(super) fn definitions() -> Vec<Step> {
@@ -19,7 +21,8 @@ pub(super) fn definitions() -> Vec<Step> {
             .example("Then the worker stopped polling after SIGTERM")
             .run(
                 async |world: &mut ScenarioWorld, role: RoleName, signal: Signal| {
-                    let history = world.wait_until_idle().await?.history();
+                    wait_for_exits(world, &role).await?;
+                    let history = world.running().await?.history();
                     match history.read(|entries| received_after(entries, &role, signal.as_str())) {
                         (0, _) => Err(StepError::inconclusive(format!(
                             "cannot check polling after {signal}: the {role} never got that signal"
@@ -80,9 +83,10 @@ pub(super) fn definitions() -> Vec<Step> {
                 },
             ),
         StepDefinition::then("{messages} was/were sent {count} time(s)")
+            .with_synonyms("queue enqueued")
             .doc(
-                "Counts how often each message was successfully sent to a queue. Accepts a number \
-                 or a range such as `1 to 2`, `at least 2` or `at most 4`.",
+                "Counts how often each message was successfully sent to a queue, except to output \
+                 queues. Accepts a number or a range such as `1 to 2`, `at least 2` or `at most 4`.",
             )
             .example("Then M1 was sent 1 to 2 times")
             .run(
@@ -90,14 +94,16 @@ pub(super) fn definitions() -> Vec<Step> {
                     world.check_countable(&messages, expected).await?;
                     world.snapshot().await?;
                     world.check_queues_observable()?;
-                    world.running().await?.observer().ledger(|ledger| {
-                        messages.iter().try_for_each(|message| {
-                            let sent = ledger
-                                .accounts
-                                .get(message)
-                                .map_or(0, |account| account.sent.len());
-                            expected.check(format!("sends of {message}"), sent)
-                        })
+                    let outputs = Place::new("output").queues(world.manifest()).unwrap_or_default();
+                    let mut sends: FxHashMap<MessageName, usize> = FxHashMap::default();
+                    let all = world.running().await?.observer().with_ledger(queue_messages);
+                    let inputs = all.into_iter().filter(|queued| !outputs.contains(&queued.sent_to));
+                    for owner in inputs.flat_map(|queued| queued.owners) {
+                        *sends.entry(owner).or_default() += 1;
+                    }
+                    messages.iter().try_for_each(|message| {
+                        let sent = sends.get(message).copied().unwrap_or_default();
+                        expected.check(format!("sends of {message}"), sent)
                     })
                 },
             ),

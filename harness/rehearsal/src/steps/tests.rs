@@ -148,7 +148,7 @@ fn first_hint_is_a_step_that_means_the_same() {
         ),
         (
             "Then the external provider is called once for M1",
-            "M1 has 1 external requests",
+            "the partner was called once for M1",
         ),
         ("Then M1 is sent to the queue twice", "M1 was sent twice"),
         (
@@ -259,5 +259,62 @@ fn accepts_a_repeat_in_plain_words() {
         "When the queue delivers M1 again",
     ] {
         assert_eq!(plan(&library, steps), Ok(()));
+    }
+}
+
+#[test]
+fn accepts_replies_requests_and_queues_in_plain_words() {
+    let library = library();
+    for steps in [
+        "Given the partner returns 429 with a Retry-After header of 3 seconds for M2 once",
+        "Given the partner responds with status 503 to the first two requests",
+        "Given the partner fails the first request for M2 with 500",
+        "Given the partner takes 3 seconds to respond to M2",
+        "Given the partner is down for 2s",
+        "Given the partner returns 500 twice and then succeeds",
+        "Then M1 is sent to the jobs queue exactly once",
+        "Then M1 is not sent to the dead-letter queue",
+        "Then the partner was not called for M1",
+        "Given the partner times out once",
+        "Then both requests to the partner carry the same idempotency key",
+        "Then the partner saw the same Idempotency-Key on every attempt for M1",
+        "Then the request to the partner for M1 has an Authorization header",
+        "Then M1 is dead-lettered",
+        "Then the jobs-dead queue contains one message",
+        "Then nothing is in the dead letter queue",
+    ] {
+        assert_eq!(plan(&library, steps), Ok(()));
+    }
+    for steps in [
+        "Given the partner hangs once",
+        "Given the database responds with 503 and the body \"down\"",
+        "Given the partner responds with",
+        "Then every request has the same idempotency key",
+        "Then every request to the partner has",
+        "Then the output queue is empty",
+        "Then M1 is completed before M1",
+    ] {
+        assert!(plan(&library, steps).is_err(), "{steps}");
+    }
+}
+
+#[test]
+fn assertion_allows_the_stop_that_it_needs() {
+    let library = library();
+    let manifest = Manifest::load(Path::new("../../rehearsal.yaml")).unwrap();
+    for (step, is_allowed) in [
+        ("consumption is stopped", true),
+        ("stopped was reached once", true),
+        ("consumption is normal", false),
+        ("stopped was reached 0 times", false),
+        ("paused was reached once", false),
+    ] {
+        let text = format!("Feature: f\nScenario: s\nThen {step}\n");
+        let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", &text)).unwrap();
+        let (found, arguments) = library
+            .definition_of(&feature.scenarios[0].steps[0])
+            .unwrap();
+        let allows = super::allowance::asserts_stop(&manifest, &found.expression, &arguments);
+        assert_eq!(allows, is_allowed, "{step}");
     }
 }

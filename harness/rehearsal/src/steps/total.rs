@@ -89,15 +89,9 @@ pub(super) fn single_totals(manifest: &Arc<Manifest>) -> Vec<Step> {
             .also(StepKind::When)
             .alias("no message(s) is/are left in queue")
             .with_synonyms("drained nothing remains")
-            .doc("Checks that no queue holds a message. Dead-letter queues do not count.")
+            .doc("Checks that no queue holds a message. Dead-letter queues and output queues (`consumed: false`) do not count.")
             .example("Then the queue is empty")
             .read_and_run(manifest, is_zero(built_in_totals::LEFT_IN_QUEUE), compare),
-        StepDefinition::then("the dead-letter queue is empty")
-            .also(StepKind::When)
-            .with_synonyms("dlq nothing")
-            .doc("Checks that no dead-letter queue holds a message.")
-            .example("Then the dead-letter queue is empty")
-            .read_and_run(manifest, is_zero(built_in_totals::DEAD_LETTERS), compare),
     ]
 }
 
@@ -189,7 +183,7 @@ async fn check_deliveries(
 /// A manifest with `background.settle` but no queues may have a broker without a proxy. The total
 /// would always be zero, so this check fails. Without `settle`, the system has no queues and zero
 /// is correct.
-pub(super) fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
+fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
     let queue_totals = [
         built_in_totals::LEFT_IN_QUEUE,
         built_in_totals::DEAD_LETTERS,

@@ -36,6 +36,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             ),
         StepDefinition::when("the visibility timeout of {messages} expires")
             .alias("the queue delivers {messages} again")
+            .alias("{messages} is/are delivered again")
             .fault()
             .with_synonyms("timeout expires expired redelivered delivered again over visible")
             .doc(

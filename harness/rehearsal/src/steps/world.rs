@@ -17,6 +17,7 @@ use rehearsal_checker::history::Event;
 use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
+use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, Fault};
 use rehearsal_engine::rehearsal::{
     Blame, ClientResponse, Environment, ExpectedExit, IdleError, LooseEnds, OperatorOutput, Plan,
@@ -29,8 +30,10 @@ use rehearsal_gherkin::{
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 
+use super::allowance::{AssertedExits, asserts_stop};
 use super::call_count::counted_dependencies;
 use super::call_pattern::{parse_pattern, quoted_pattern, watched_stages};
+use super::cause::{self, Cutoff};
 use super::count::Count;
 use super::excuse::{self, Failure};
 use super::exploration::Explorer;
@@ -60,6 +63,11 @@ pub struct ScenarioWorld {
     custom_state: Option<Box<dyn Any>>,
     /// The keyword of each step of the scenario.
     step_kinds: Vec<StepKind>,
+    /// The messages that each step of the scenario names.
+    step_messages: Vec<Vec<MessageName>>,
+    asserted_exits: AssertedExits,
+    /// The processes that a step has stopped, and that stay down until a step starts them.
+    stopped: BTreeSet<RoleName>,
     /// Whether a step failed because the time that it states has passed.
     has_missed_deadline: bool,
     explorer: Explorer,
@@ -91,6 +99,19 @@ impl ScenarioWorld {
             .messages()
             .map(|message| message.name.clone())
             .collect()
+    }
+
+    /// Returns the messages that `target` treats separately, or `None` for `any message`.
+    pub(super) fn selected(&self, target: &MessageFilter) -> Option<Vec<MessageName>> {
+        match target {
+            MessageFilter::Any => None,
+            MessageFilter::Each => Some(self.declared()),
+            MessageFilter::Only(messages) => Some(messages.clone()),
+        }
+    }
+
+    pub(super) fn stopped(&mut self) -> &mut BTreeSet<RoleName> {
+        &mut self.stopped
     }
 
     /// Registers a message that is put directly on a queue.
@@ -504,6 +525,7 @@ impl ScenarioWorld {
         rehearsal: &Rehearsal,
         outcome: &ScenarioOutcome,
         excuses: LooseEnds,
+        cutoff: &Cutoff,
     ) -> CloseResult {
         let result = rehearsal.check();
         let mut close_result = CloseResult::empty().with_history(rehearsal.history().path());
@@ -549,7 +571,17 @@ impl ScenarioWorld {
             && close_result.excuses.is_empty();
         self.environment.record_reached_stages(rehearsal.history());
         let all_evidence = outcome.evidence.iter().chain(&close_result.evidence);
-        let cited: Vec<u64> = all_evidence.flat_map(|one| &one.entries).copied().collect();
+        let all_evidence: Vec<&Evidence> = all_evidence.collect();
+        let cited = all_evidence.iter().flat_map(|one| &one.entries);
+        let cited: Vec<u64> = cited.copied().collect();
+        if !passed {
+            let step = outcome
+                .cause()
+                .and_then(|cause| self.step_messages.get(cause.step?));
+            let named = step.map_or(&[][..], Vec::as_slice);
+            close_result.context =
+                cause::describe(rehearsal, cutoff, &result, &all_evidence, named);
+        }
         if let Err(error) = rehearsal.write_timeline(!passed, &cited) {
             let message = format!("cannot write the timeline for the report: {error}");
             close_result = close_result.with_evidence(Evidence::new(Exit::HarnessError, message));
@@ -610,12 +642,14 @@ impl World for ScenarioWorld {
             seed: scenario.seed,
             real_time: context.run.real_time,
         };
+        let mut plan = Plan::default();
+        plan.keep_payloads();
         Ok(Self {
             environment: Arc::clone(&context.shared),
             info,
             directory: context.directory.clone(),
             notes: context.notes.clone(),
-            plan: Plan::default(),
+            plan,
             rehearsal: None,
             last_snapshot: None,
             last_command: None,
@@ -625,6 +659,9 @@ impl World for ScenarioWorld {
             has_custom_code: false,
             custom_state: None,
             step_kinds: Vec::new(),
+            step_messages: Vec::new(),
+            asserted_exits: AssertedExits::default(),
+            stopped: BTreeSet::new(),
             has_missed_deadline: false,
             explorer: Explorer::new(context),
         })
@@ -633,6 +670,15 @@ impl World for ScenarioWorld {
     fn preview_step(&mut self, expression: &str, arguments: &Arguments, step: &StepText) {
         let table = step.table.as_ref();
         self.step_kinds.push(step.kind);
+        self.step_messages
+            .push(arguments.messages().cloned().collect());
+        let manifest = self.environment.manifest();
+        if asserts_stop(manifest, expression, arguments) {
+            self.plan.expect_stop();
+        }
+        if let Some(exit) = self.asserted_exits.read(manifest, expression, arguments) {
+            self.plan.expect_exit(exit);
+        }
         // An invalid pattern was reported before the run, or is reported by its own step.
         let _ = self.watch_calls(expression, arguments, table);
         let counted = counted_dependencies(self.manifest(), expression, arguments, table);
@@ -701,13 +747,14 @@ impl World for ScenarioWorld {
             None => outcome.verdict,
         };
         rehearsal.conclude(conclusion(concluded), reasons);
+        let cutoff = Cutoff::now(&rehearsal);
         self.notes.send("shutting down");
         rehearsal.end().await;
         let harness_error = harness_error.or_else(|| rehearsal.history().write_error());
         let invalid_reason = harness_error.map(|error| {
             format!("cannot check the scenario because its history is incomplete: {error}")
         });
-        self.close_result(&rehearsal, outcome, excuses)
+        self.close_result(&rehearsal, outcome, excuses, &cutoff)
             .with_invalid_reason(invalid_reason)
     }
 }

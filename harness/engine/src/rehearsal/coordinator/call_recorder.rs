@@ -60,7 +60,7 @@ impl CallRecorder {
     /// polls a queue, the poll is recorded too.
     pub(super) fn record_call(
         &self,
-        call: &Call,
+        call: &Arc<Call>,
         normalized: &rehearsal_checker::history::Shared<NormalizedCall>,
     ) -> BTreeSet<MessageName> {
         let request = call.request.inner();
@@ -93,6 +93,7 @@ impl CallRecorder {
             content: None,
         };
         let seq = self.shared.history().append_call(called, request.payload());
+        self.shared.payloads().record_request(call, seq, &messages);
         let mut state = self.shared.state();
         state.activity.record_call(call, seq);
 
@@ -211,6 +212,7 @@ impl CallRecorder {
                 .history()
                 .content(&response.map(ProtocolResponse::content).unwrap_or_default()),
         });
+        self.record_error(call, reply);
         let mut orphans = Vec::new();
         self.record_external_action(call, reply);
         let written = wrote.then(|| call.durable_ids(self.shared.manifest(), reply));
@@ -242,6 +244,14 @@ impl CallRecorder {
         }
         self.shared.history().wake_watchers();
         orphans
+    }
+
+    /// Keeps `reply` for the report of a failure, if it is an error.
+    pub(super) fn record_error(&self, call: &Call, reply: &Reply) {
+        if !reply.is_success() {
+            let entry = self.shared.history().last();
+            self.shared.payloads().record_error(call, entry, reply);
+        }
     }
 
     /// Records that a real external service has handled a request. Unlike a stub, a real service

@@ -56,6 +56,7 @@ impl MessageTracker {
     pub(crate) fn begin_put(&self, message: &MessageName, body: &str) {
         let mut state = self.shared.state();
         state.correlator.learn(message.as_str(), message);
+        state.put_bodies.push((message.clone(), body.to_owned()));
         drop(state);
         self.begin_put_duplicate(message, body);
         let content = self.shared.history().blob(body.as_bytes());
@@ -152,6 +153,9 @@ impl MessageTracker {
         job: Option<String>,
         performed: &HandledRequest,
     ) {
+        if let Some(job) = &job {
+            self.learn_job_of_put(job);
+        }
         let message = job
             .as_ref()
             .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
@@ -219,6 +223,27 @@ impl MessageTracker {
                 .correlator
                 .defer_entry(entry, &searched, RecordKind::Entry);
         }
+    }
+
+    /// Assigns an unknown job ID to the only message whose body a scenario has written with that ID.
+    /// No submission tells the harness the ID of such a message.
+    fn learn_job_of_put(&self, job: &str) {
+        let state = self.shared.state();
+        if job.is_empty() || state.correlator.message_of(job).is_some() {
+            return;
+        }
+        let is_word = |letter: char| letter.is_alphanumeric() || matches!(letter, '-' | '_');
+        let mut owners = state.put_bodies.iter().filter(|(_, body)| {
+            body.match_indices(job).any(|(start, _)| {
+                !body[..start].ends_with(is_word) && !body[start + job.len()..].starts_with(is_word)
+            })
+        });
+        let (Some((message, _)), None) = (owners.next(), owners.next()) else {
+            return;
+        };
+        let message = message.clone();
+        drop(state);
+        self.learn_alias(job, &message);
     }
 
     /// Returns the parts of a request to search for IDs. There are none if the manifest says where

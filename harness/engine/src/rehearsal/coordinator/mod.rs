@@ -23,6 +23,7 @@ mod fault_schedule;
 mod message_tracker;
 mod outage_filter;
 mod outages;
+mod payloads;
 mod pending_kill;
 mod pending_work;
 mod process_tracker;
@@ -73,6 +74,7 @@ use crate::stage;
 
 pub use self::delivery_order::DeliveryOrder;
 pub use self::fault_schedule::LooseEnds;
+pub use self::payloads::{ErrorReply, Payloads, ServiceRequest};
 pub(crate) use self::pending_work::{CONSUMER_IDLE_AFTER, TIMER_IDLE_AFTER};
 pub use self::recording::RecordedCall;
 pub use self::redelivery::ExpireError;
@@ -269,6 +271,10 @@ impl Coordinator {
 
     pub(crate) fn call_recording(&self) -> &Recording {
         &self.0.call_recording
+    }
+
+    pub(crate) fn payloads(&self) -> &Payloads {
+        self.0.shared.payloads()
     }
 
     pub(crate) fn outages(&self) -> &Outages {
@@ -468,7 +474,7 @@ impl Coordinator {
             }
             ReplyAction::Deliver => match self.0.effects.with_rejected_entries(call, reply) {
                 Some(merged) => return ReplyAction::Replace(merged),
-                None => decision = self.0.outage_filter.filter_reply(call).await,
+                None => decision = self.0.outage_filter.filter_reply(call, reply).await,
             },
         }
         if !matches!(decision, ReplyAction::Deliver) {
@@ -646,7 +652,11 @@ impl Interceptor for Coordinator {
         let hold = self.hold_clock();
         Box::pin(async move {
             let _hold = hold;
-            coordinator.decide_before(&call, &messages).await
+            let action = coordinator.decide_before(&call, &messages).await;
+            if let RequestAction::Respond(reply) = &action {
+                coordinator.0.calls.record_error(&call, reply);
+            }
+            action
         })
     }
 
@@ -667,7 +677,11 @@ impl Interceptor for Coordinator {
         let hold = self.hold_clock();
         Box::pin(async move {
             let _hold = hold;
-            coordinator.decide_after(&call, &reply, deliverable).await
+            let action = coordinator.decide_after(&call, &reply, deliverable).await;
+            if let ReplyAction::Replace(reply) = &action {
+                coordinator.0.calls.record_error(&call, reply);
+            }
+            action
         })
     }
 

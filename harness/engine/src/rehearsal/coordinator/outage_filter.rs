@@ -7,12 +7,12 @@ use futures::future::BoxFuture;
 use rehearsal_checker::history::Handling;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{Caller, DependencyName, FaultId, MessageName};
-use rehearsal_proxy::intercept::{Call, CloseMode, ReplyAction, RequestAction};
+use rehearsal_proxy::intercept::{Call, CloseMode, Reply, ReplyAction, RequestAction};
 
 use super::fault_log::FaultLog;
 use super::fault_schedule::FaultSchedule;
 use super::shared::{HeldGuard, Shared};
-use crate::fault::{Effect, inject};
+use crate::fault::{Effect, ScriptedReply, inject};
 
 /// Decides what the active outages do to a call.
 pub(crate) struct OutageFilter {
@@ -31,7 +31,7 @@ impl OutageFilter {
     }
 
     /// Returns the outage to apply to `call` before it is forwarded, if there is one. An outage
-    /// that affects the reply is stored for `filter_reply` instead.
+    /// that affects the reply is stored for `filter_reply`, and only a scripted one is returned too.
     fn outage_before(
         &self,
         call: &Call,
@@ -44,8 +44,10 @@ impl OutageFilter {
             .matching_outage(call, messages, state.correlator.declared())?;
         let outage = (armed.id, armed.fault.effect.clone());
         if armed.side == Some(Side::After) {
-            state.interventions.set_reply_outage(call.id, outage);
-            return None;
+            state
+                .interventions
+                .set_reply_outage(call.id, outage.clone());
+            return matches!(outage.1, Effect::Reply(_)).then_some(outage);
         }
         // A connection that was opened before the outage began can still make its first call. If
         // the server itself is suspended or killed, the proxy does not need to interfere.
@@ -64,6 +66,16 @@ impl OutageFilter {
         while let Some((id, effect)) = self.outage_before(call, messages) {
             match effect {
                 Effect::Hang => self.hang(id, call, Side::Before).await,
+                Effect::Reply(scripted) => {
+                    // Count the call now. Otherwise a request that arrives before this one is
+                    // answered would be affected too, and exceed the outage's number of calls.
+                    self.count_call(id);
+                    if scripted.is_forwarded {
+                        return RequestAction::Forward;
+                    }
+                    let reply = self.play(id, &scripted, call, None).await;
+                    return reply.map_or(RequestAction::Forward, RequestAction::Respond);
+                }
                 Effect::BlackHole => {
                     self.shared.state().interventions.black_hole(call.id);
                     self.record_affected_call(
@@ -133,7 +145,7 @@ impl OutageFilter {
 
     /// Applies the outage that `outage_before` chose for this reply, if any. Also holds the reply
     /// if the dependency began to hang after the call was forwarded.
-    pub(super) async fn filter_reply(&self, call: &Call) -> ReplyAction {
+    pub(super) async fn filter_reply(&self, call: &Call, reply: &Reply) -> ReplyAction {
         while let Some(id) = self.total_hang(&call.caller, &call.dependency) {
             self.hang(id, call, Side::After).await;
         }
@@ -144,6 +156,10 @@ impl OutageFilter {
         if effect == Effect::HoldReply {
             self.hang(id, call, Side::After).await;
             return ReplyAction::Deliver;
+        }
+        if let Effect::Reply(scripted) = &effect {
+            let reply = self.play(id, scripted, call, Some(reply)).await;
+            return reply.map_or(ReplyAction::Deliver, ReplyAction::Replace);
         }
         let decision = inject::for_reply(self.decide(id, &effect, call));
         match decision {
@@ -168,6 +184,30 @@ impl OutageFilter {
             }
         }
         decision
+    }
+
+    /// Waits for the delay of a scripted reply, and returns what replaces the `actual` reply.
+    async fn play(
+        &self,
+        id: FaultId,
+        scripted: &ScriptedReply,
+        call: &Call,
+        actual: Option<&Reply>,
+    ) -> Option<Reply> {
+        let side = actual.map_or(Side::Before, |_| Side::After);
+        // The confirmation comes first, because the caller may give up during the delay.
+        self.log.confirm(id, format!("{}: {scripted}", call.id));
+        if !scripted.delay.is_zero() {
+            self.shared
+                .record_injection(call, side, Handling::Pending, "held", Some(id));
+            let _held = HeldGuard::new(&self.shared, call, side);
+            tokio::time::sleep(scripted.delay).await;
+        }
+        let reply = Reply::new(scripted.build(actual.and_then(Reply::get))?);
+        let description = format!("answered {}", reply.describe());
+        self.shared
+            .record_injection(call, side, Handling::Answered, &description, Some(id));
+        Some(reply)
     }
 
     fn decide(&self, id: FaultId, effect: &Effect, call: &Call) -> RequestAction {
@@ -200,6 +240,10 @@ impl OutageFilter {
         self.shared
             .record_injection(call, side, handling, description, Some(id));
         self.log.confirm(id, format!("{}: {description}", call.id));
+        self.count_call(id);
+    }
+
+    fn count_call(&self, id: FaultId) {
         // Timers normally start when the system is ready, which this outage may prevent.
         self.faults.start_timer(id);
         let was_last = self.shared.state().faults.get(id).count_call();

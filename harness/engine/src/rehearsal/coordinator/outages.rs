@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 use super::fault_log::FaultLog;
 use super::shared::Shared;
-use crate::fault::armed::{ArmedFault, Phase};
+use crate::fault::armed::Phase;
 use crate::fault::{CallFilter, Effect, Fault};
 
 /// Takes dependencies down and brings them back.
@@ -213,27 +213,6 @@ impl Outages {
         for name in self.shared.manifest().dependencies.keys() {
             self.wait_until_usable(name).await;
         }
-    }
-
-    /// Returns whether any outage of `dependency` matches `predicate`.
-    fn any_outage(&self, dependency: &DependencyName, predicate: fn(&ArmedFault) -> bool) -> bool {
-        let state = self.shared.state();
-        let mut outages = state.faults.outages();
-        outages.any(|(armed, calls)| calls.dependency == *dependency && predicate(armed))
-    }
-
-    /// Waits until all outages of `dependency` have ended and it answers again. Returns `false`
-    /// immediately if it never had an outage, or has one that only a scenario step can end.
-    pub(crate) async fn wait_until_ended(&self, dependency: &DependencyName) -> bool {
-        let is_indefinite = |armed: &ArmedFault| !armed.has_ended() && armed.fault.until.is_empty();
-        if !self.any_outage(dependency, |_| true) || self.any_outage(dependency, is_indefinite) {
-            return false;
-        }
-        let has_ended = || !self.any_outage(dependency, |armed| armed.phase != Phase::Ended);
-        self.shared.wait_until(|| has_ended().then_some(())).await;
-        // `deactivate` only asks the listeners to accept again, and does not wait for them.
-        self.sync_listeners().await;
-        true
     }
 
     /// Describes the outages that will start or end without a scenario step.

@@ -38,7 +38,11 @@ impl QueueRecorder {
     ) -> Option<Delivery> {
         let state = &mut *self.shared.state();
         let (event, pending) = match effect {
-            ConfirmedEffect::Sent(queued) => Self::sent_event(state, call, queued),
+            ConfirmedEffect::Sent(queued) => {
+                let payloads = self.shared.payloads();
+                payloads.record_sent(&queued.message_id, &queued.content);
+                Self::sent_event(state, call, queued)
+            }
             ConfirmedEffect::Sequenced {
                 queue,
                 message_id,
@@ -58,6 +62,9 @@ impl QueueRecorder {
                 )
             }
             ConfirmedEffect::Delivered(queued, receipt) => {
+                // No proxy has seen the send if the harness has enqueued the message.
+                let payloads = self.shared.payloads();
+                payloads.record_sent(&queued.message_id, &queued.content);
                 self.delivered_event(state, call, queued, &receipt, deliverable)
             }
             ConfirmedEffect::Unobservable { queue, command } => {

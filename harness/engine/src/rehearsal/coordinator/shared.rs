@@ -12,11 +12,12 @@ use rehearsal_checker::history::{Event, Handling, History};
 use rehearsal_checker::model::{Delivery, FaultCounts};
 use rehearsal_clock::Time;
 use rehearsal_core::call::Side;
-use rehearsal_core::ids::{CallId, Caller, DependencyName, FaultId, Incarnation};
+use rehearsal_core::ids::{CallId, Caller, DependencyName, FaultId, Incarnation, MessageName};
 use rehearsal_manifest::Manifest;
 use rehearsal_process::Child;
 use rehearsal_proxy::intercept::{Call, ListenerControl};
 
+use super::payloads::Payloads;
 use crate::fault::armed::{ArmedFault, Faults};
 use crate::rehearsal::correlation::{Correlator, LateHit};
 use crate::rehearsal::tracking::QueueNames;
@@ -79,6 +80,8 @@ pub(super) struct State {
     pub(super) work: WorkTracker,
     pub(super) consumers: Consumers,
     pub(super) terminal_stages: TerminalStages,
+    /// The bodies that a scenario has written itself and put on a queue.
+    pub(super) put_bodies: Vec<(MessageName, String)>,
 }
 
 impl State {
@@ -127,6 +130,7 @@ pub(super) struct Shared {
     /// coordinator.
     injector: OnceLock<Weak<dyn Injector>>,
     state: Mutex<State>,
+    payloads: Payloads,
     time: Time,
 }
 
@@ -149,6 +153,7 @@ impl Shared {
             activity: Activity::new(Arc::clone(&manifest), Arc::clone(&queues)),
             consumers: Consumers::new(Arc::clone(&manifest), Arc::clone(&queues)),
             terminal_stages: TerminalStages::new(Arc::clone(&manifest), journal.clone()),
+            put_bodies: Vec::new(),
             journal,
         });
         Self {
@@ -157,8 +162,13 @@ impl Shared {
             queues,
             injector: OnceLock::new(),
             state,
+            payloads: Payloads::default(),
             time,
         }
+    }
+
+    pub(super) fn payloads(&self) -> &Payloads {
+        &self.payloads
     }
 
     pub(super) fn time(&self) -> &Time {

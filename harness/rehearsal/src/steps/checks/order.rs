@@ -7,7 +7,7 @@ use rehearsal_gherkin::{
     Arguments, Scenario, ScenarioIssue, StepCategory, StepDefinition, StepKind, Value,
 };
 
-use crate::steps::{DECLARE_MESSAGES, TOTALS_GROUP};
+use crate::steps::{DECLARE_MESSAGES, QUEUES_GROUP, TOTALS_GROUP};
 
 /// A step of the scenario, with its definition.
 struct Used<'a> {
@@ -93,8 +93,8 @@ impl Used<'_> {
     fn is_too_early(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
         let definition = self.definition;
         let has = |steps: &[Self], category| steps.iter().any(|step| step.is(category));
-        let is_about_work =
-            definition.group == TOTALS_GROUP || self.arguments.messages().next().is_some();
+        let is_about_work = [TOTALS_GROUP, QUEUES_GROUP].contains(&&*definition.group)
+            || self.arguments.messages().next().is_some();
         // Without any submission, the scenario as a whole gets an error.
         if definition.kind == StepKind::Then
             && is_about_work

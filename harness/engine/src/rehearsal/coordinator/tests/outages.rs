@@ -180,9 +180,32 @@ async fn drops_reply_after_write() {
         .coordinator
         .0
         .outage_filter
-        .filter_reply(&call)
+        .filter_reply(&call, &success_reply(&call))
         .await;
     assert!(matches!(again, ReplyAction::Deliver));
+}
+
+#[tokio::test]
+async fn scripted_reply_counts_a_call_before_it_is_answered() {
+    let fixture = running();
+    let scripted = crate::fault::ScriptedReply {
+        status: Some(202),
+        is_forwarded: true,
+        ..Default::default()
+    };
+    let once = Some(Trigger::Calls(1));
+    let replacing = outage(Effect::Reply(scripted.into()), None, once);
+    fixture.coordinator.faults().inject(replacing).await;
+    let calls = [parcel(&fixture, "M1"), parcel(&fixture, "M2")];
+    for call in &calls {
+        assert!(matches!(fixture.before(call).await, RequestAction::Forward));
+    }
+    let filter = &fixture.coordinator.0.outage_filter;
+    let reply = success_reply(&calls[0]);
+    let second = filter.filter_reply(&calls[1], &reply).await;
+    assert!(matches!(second, ReplyAction::Deliver));
+    let first = filter.filter_reply(&calls[0], &reply).await;
+    assert!(matches!(first, ReplyAction::Replace(_)));
 }
 
 #[tokio::test]
