@@ -84,6 +84,7 @@ fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) 
             .current_dir(copy.path())
             .env("PATH", &path)
             .env("REHEARSE", env!("CARGO_BIN_EXE_rehearse"))
+            .env("REPOSITORY", concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
             .output()
             .unwrap();
         let printed = output_text(&output);
@@ -276,6 +277,11 @@ cases! {
     refused_request_blocks_queue,
     startup_schedules_twice,
     scenario_mistake_blamed_on_system,
+    exit_code_step_does_not_wait,
+    expected_stop_called_unexpected,
+    failure_hides_its_cause,
+    output_queue_breaks_queue_steps,
+    stub_cannot_send_headers,
     clock_millisecond_timer,
     dead_connection,
     forked_worker,

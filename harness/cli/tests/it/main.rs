@@ -20,6 +20,7 @@ mod explain;
 mod init;
 mod no_leak;
 mod no_summary_parsing;
+mod payments;
 mod reference;
 mod sandbox;
 mod serve_queue;

@@ -3,6 +3,7 @@
 //! Each page has hand-written text, then [`MARKER`], then the generated text. To rewrite the
 //! pages, run `UPDATE_DOCS=1 cargo test --test it reference`.
 
+use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -152,13 +153,15 @@ fn built_in_steps() -> Vec<Step> {
 #[test]
 fn steps_page_is_up_to_date() {
     let mut groups: IndexMap<String, String> = IndexMap::new();
+    // The page's section on notation describes once that these parts can be left out.
+    let optional = r",? \{times\}|,? \{extent\}| for \{target\}| to the \{service\}| with( \{content\})?$| \{content\}$";
+    let optional = Regex::new(optional).unwrap();
     for mut step in built_in_steps() {
-        // The page's section on notation describes these forms once.
-        let without_times = |text: &str| text.replace(", {times}", "").replace(" {times}", "");
+        let mut seen = HashSet::from([optional.replace_all(&step.expression, "").into_owned()]);
         step.aliases.retain(|alias| {
-            without_times(alias) != without_times(&step.expression)
-                && !alias.contains("{once_or_twice}")
+            !alias.contains("{once_or_twice}")
                 && !alias.contains("{times_word}")
+                && seen.insert(optional.replace_all(alias, "").into_owned())
         });
         let text = groups.entry(step.group).or_default();
         writeln!(text, "\n### `{}`\n\n{}\n", step.expression, step.doc).unwrap();
