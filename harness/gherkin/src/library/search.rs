@@ -162,6 +162,12 @@ impl Query {
         }
     }
 
+    /// Returns whether a word of the query that carries meaning leads to `name`.
+    fn points_to(&self, name: &Choice) -> bool {
+        let mut shares = self.terms.iter().zip(&name.covers);
+        shares.any(|((term, _), share)| *share > 0.0 && !is_stop_word(term))
+    }
+
     /// Returns whether `sentence` accounts for every word of the query that carries meaning, and adds
     /// no value and no negation.
     fn is_meant_by(&self, sentence: &Choice) -> bool {
@@ -323,12 +329,9 @@ impl<W> Search<'_, W> {
             rated.sort_by(|one, other| rank(other).total_cmp(&rank(one)));
             rated.truncate(MAX_CHOICES);
             // The stage of a step implies its side and its process.
-            if known.len() > 1 && !matches!(kind, "side" | "process") {
-                for choice in &mut rated {
-                    let mut shares = query.terms.iter().zip(&choice.covers);
-                    choice.is_invented =
-                        !shares.any(|((term, _), share)| *share > 0.0 && !is_stop_word(term));
-                }
+            let is_open = known.len() > 1 && !matches!(kind, "side" | "process");
+            for choice in &mut rated {
+                choice.is_invented = is_open && !query.points_to(choice);
             }
             return rated;
         }

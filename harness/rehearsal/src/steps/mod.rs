@@ -62,6 +62,8 @@ use rehearsal_manifest::Manifest;
 
 pub(crate) type Step = gherkin::Step<ScenarioWorld>;
 type StepResult = Result<(), StepError>;
+/// The arguments of a step, or every error in them.
+type Parsed<T> = Result<T, Vec<gherkin::StepIssue>>;
 type Messages = Vec<MessageName>;
 
 const TOTALS_GROUP: &str = "totals";

@@ -8,15 +8,14 @@ use rehearsal_checker::check::{Evidence, Ledger};
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_gherkin::{
-    Argument, DocString, Inputs, StepDefinition, StepError, StepIssue, StepKind, Table,
-};
+use rehearsal_engine::rehearsal::Observer;
+use rehearsal_gherkin::{Argument, DocString, Inputs, StepDefinition, StepError, StepKind, Table};
 use rehearsal_manifest::Manifest;
 
 use super::content::{Check, Content, ContentRows, read_checks};
 use super::count::Count;
 use super::total::latest_entry;
-use super::{Messages, ScenarioWorld, Step, StepResult};
+use super::{Messages, Parsed, ScenarioWorld, Step, StepResult};
 
 const HOLDS: &str = "holds/hold/contains/has";
 const SENT: &str = "was/were sent/published to";
@@ -135,9 +134,10 @@ impl Place {
 
     /// Returns the name in the text of the parameter.
     pub(super) fn name(text: &str) -> Option<&str> {
-        let name = match *text.split(' ').collect::<Vec<_>>() {
-            ["the", "queue" | "topic", name] | ["the", name, "queue" | "topic"] | [name] => name,
-            _ => return None,
+        let words: Vec<&str> = text.split(' ').collect();
+        let (["the", "queue" | "topic", name] | ["the", name, "queue" | "topic"] | [name]) = *words
+        else {
+            return None;
         };
         Some(name.trim_matches('"')).filter(|name| !name.is_empty())
     }
@@ -235,7 +235,7 @@ fn expectation(
     ContentRows,
     Option<Table>,
     Option<DocString>,
-) -> Result<Expectation, Vec<StepIssue>>
+) -> Parsed<Expectation>
 + Clone {
     move |manifest, place, count, target, inline, table, body| {
         let checks = read_checks(inline, table, body, |_, _| false)?;
@@ -418,10 +418,26 @@ async fn check(world: &mut ScenarioWorld, expected: Expectation) -> StepResult {
     if expected.checks.is_empty() {
         return Ok(());
     }
+    check_contents(
+        &observer,
+        &certain,
+        messages.as_deref(),
+        &expected.checks,
+        &name,
+    )
+}
+
+/// Checks the content of the queue messages in `all` that belong to `messages`. `name` describes them.
+fn check_contents(
+    observer: &Observer,
+    all: &[&Queued],
+    messages: Option<&[MessageName]>,
+    checks: &[Check],
+    name: &str,
+) -> StepResult {
     let mut contents = Vec::new();
-    for queued in certain {
-        let is_selected =
-            |owner: &&MessageName| messages.as_ref().is_none_or(|all| all.contains(owner));
+    for queued in all {
+        let is_selected = |owner: &&MessageName| messages.is_none_or(|all| all.contains(owner));
         let message = queued.owners.iter().find(is_selected);
         if message.is_none() && messages.is_some() {
             continue;
@@ -449,8 +465,7 @@ async fn check(world: &mut ScenarioWorld, expected: Expectation) -> StepResult {
             "there are no {name} whose content can be checked"
         )));
     }
-    expected
-        .checks
+    checks
         .iter()
         .try_for_each(|check| check.verify(&contents, "queue message"))
 }

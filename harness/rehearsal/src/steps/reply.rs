@@ -13,7 +13,7 @@ use rehearsal_manifest::protocol::http::HTTP;
 use super::outage::{ScopedOutage, definition, outage, start_outage};
 use super::parameters::Extent;
 use super::phrase::{self, unquoted};
-use super::{Step, StepResult};
+use super::{Parsed, Step, StepResult};
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     const ANSWERS: &str = "the {dependency} responds/replies/answers/fails/rejects";
@@ -83,7 +83,7 @@ fn parser(
     Extent,
     Option<Table>,
     Option<DocString>,
-) -> Result<ScopedOutage, Vec<StepIssue>>
+) -> Parsed<ScopedOutage>
 + Clone {
     move |manifest, dependency, ReplyRows(inline), target, extent, table, body| {
         let mut reply = ScriptedReply::default();

@@ -101,9 +101,9 @@ async fn check(
                 .terminal
                 .get(&name)
                 .filter(|_| !manifest.stages.contains_key(&own));
-            let stage = state.map_or(&own, |state| &state.stage);
+            let reached = state.map_or(&own, |state| &state.stage);
             let first =
-                |message: &MessageName| world.stage_hits(stage, Some(message)).first().copied();
+                |message: &MessageName| world.stage_hits(reached, Some(message)).first().copied();
             check_order(&messages, &name, first)
         }
         Milestone::Queue(place) => {
