@@ -17,7 +17,8 @@ mod caches;
 mod confinement;
 #[cfg_attr(not(target_os = "linux"), path = "unsupported.rs")]
 mod kernel;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 mod tree;
 mod view;

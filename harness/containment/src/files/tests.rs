@@ -78,10 +78,12 @@ impl Machine {
             .arg(format!("cd \"$0\" && {{ {script}\n}}"))
             .arg(self.path("project"));
         let files = Arc::clone(files);
-        let enter = move || match is_provisional {
-            true => Ok(files.enter_provisionally()?),
-            false => Ok(files.enter()?),
+        let enter = if is_provisional {
+            Confinement::enter_provisionally
+        } else {
+            Confinement::enter
         };
+        let enter = move || Ok(enter(&files)?);
         // SAFETY: entering a confinement does not allocate.
         unsafe { command.process_group(0).pre_exec(enter) };
         let run = move || contain_this_thread(routes).and_then(|()| command.output());

@@ -84,6 +84,7 @@ impl Baseline {
     /// runs are unusable is skipped. For any other load, that is an error.
     pub(crate) async fn new(context: &Context, controls: Controls) -> Result<Self, ExploreError> {
         let manifest = context.manifest();
+        let files = file_bookkeeping(manifest, &controls);
         let mut failed = controls.failed;
         let Some(first) = controls.fault_free.values().flatten().next() else {
             return Err(ExploreError::NoUsableSample(skipped(manifest, &failed)));
@@ -97,15 +98,6 @@ impl Baseline {
             .collect();
         let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &calls);
         let ignore = ignored(manifest, &queue_bookkeeping);
-        let stable = controls
-            .fault_free
-            .values()
-            .flat_map(|runs| &runs[0].state.files() & &runs[1].state.files());
-        let files = file_bookkeeping(
-            manifest,
-            [&controls.idle, &controls.restarted],
-            stable.collect(),
-        );
         let filter_for = |worked: &[&State]| {
             Arc::new(Filter::new(
                 &ignore,
@@ -590,13 +582,11 @@ fn ignored(manifest: &Manifest, queue_bookkeeping: &BTreeSet<String>) -> Vec<Str
     ignore.cloned().chain(prefixed).collect()
 }
 
-fn file_bookkeeping(
-    manifest: &Manifest,
-    without_work: [&[State]; 2],
-    stable: BTreeSet<String>,
-) -> FileBookkeeping {
-    let states: Vec<&State> = without_work.into_iter().flatten().collect();
-    FileBookkeeping::new(&manifest.explore.compare, &states, stable)
+fn file_bookkeeping(manifest: &Manifest, controls: &Controls) -> FileBookkeeping {
+    let without_work: Vec<&State> = controls.idle.iter().chain(&controls.restarted).collect();
+    let pairs = controls.fault_free.values();
+    let stable = pairs.flat_map(|runs| &runs[0].state.files() & &runs[1].state.files());
+    FileBookkeeping::new(&manifest.explore.compare, &without_work, stable.collect())
 }
 
 /// Returns the addresses that `run` has changed among those that are compared.
@@ -609,11 +599,7 @@ pub(crate) fn effects_of(
         manifest,
         &queue_bookkeeping(manifest, &libraries(manifest), &run.calls),
     );
-    let files = file_bookkeeping(
-        manifest,
-        [&controls.idle, &controls.restarted],
-        BTreeSet::new(),
-    );
+    let files = file_bookkeeping(manifest, controls);
     let filter = Filter::new(
         &ignore,
         files,
