@@ -60,7 +60,10 @@ const DATABASE_SOCKETS: [&str; 7] = [
 
 /// What the harness has set up for one process and its descendants.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the settings are independent"
+)]
 pub struct Table {
     /// The name of the process in reports.
     pub process: String,

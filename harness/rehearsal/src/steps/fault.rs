@@ -14,6 +14,7 @@ use rehearsal_manifest::protocol::{Capability, Protocol, Unsupported};
 use rehearsal_manifest::{Manifest, Pattern, StageTrigger, nearest};
 
 use super::parameters::Frequency;
+use super::parameters::call_of;
 use super::{ScenarioWorld, Step, StepResult, call_pattern};
 
 /// The words that a fault step can start with.
@@ -328,9 +329,7 @@ fn set_side(manifest: &Manifest, point: &mut Point, effect: &Effect, wanted: Sid
         Point::Stage { stage, .. } => {
             let trigger = &manifest.stages[&*stage].trigger;
             if !matches!(trigger, StageTrigger::Call { side, .. } if *side == wanted) {
-                let help = format!(
-                    "use `at {stage}`, or name the call, as in `before \"update parcels\"`"
-                );
+                let help = advise_on_side(stage, trigger, wanted);
                 return Err(StepError::invalid(format!(
                     "stage `{stage}` is not on that side of a call"
                 ))
@@ -340,6 +339,23 @@ fn set_side(manifest: &Manifest, point: &mut Point, effect: &Effect, wanted: Sid
         _ => {}
     }
     Ok(())
+}
+
+/// Says how to reach the `wanted` side of a stage's call. `at` is not a fix, because a crash on the other
+/// side of a write tests something else.
+fn advise_on_side(stage: &StageName, trigger: &StageTrigger, wanted: Side) -> String {
+    let StageTrigger::Call { pattern, .. } = trigger else {
+        return format!("it is a checkpoint, which has no sides; use `at {stage}`");
+    };
+    let [wanted, other] = match wanted {
+        Side::Before => ["before", "after"],
+        Side::After => ["after", "before"],
+    };
+    let fix = match call_of(pattern) {
+        Some(call) => format!("write `{wanted} \"{call}\"`"),
+        None => format!("add a stage with `{wanted}` for {}", pattern.describe()),
+    };
+    format!("`at {stage}` is {other} its call; to inject the fault {wanted} that call, {fix}")
 }
 
 /// Returns the fault that blocks the process, and the message that the process waits for.
@@ -569,4 +585,23 @@ fn check_call(manifest: &Manifest, dependency: &DependencyName, effect: &Effect)
 pub(super) fn check_code(protocol: &'static dyn Protocol, code: &str) -> StepResult {
     let result = protocol.check_error(code);
     result.map_err(|reason| StepError::invalid(format!("`{code}` is {reason}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_side_keeps_that_side() {
+        let trigger = StageTrigger::Call {
+            side: Side::After,
+            dependency: "database".into(),
+            pattern: rehearsal_manifest::Pattern::Statement("insert into payments".into()),
+        };
+        let advice = advise_on_side(&"recorded".into(), &trigger, Side::Before);
+        assert!(
+            advice.ends_with(r#"`before "insert into payments"`"#),
+            "{advice}"
+        );
+    }
 }

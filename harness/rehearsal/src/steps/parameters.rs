@@ -169,21 +169,27 @@ fn calls_of_stages(manifest: &Manifest) -> BTreeMap<String, String> {
         let StageTrigger::Call { pattern, .. } = &stage.trigger else {
             continue;
         };
-        let call = match pattern {
-            Pattern::Statement(sql) => sql.to_lowercase(),
-            Pattern::Transaction(sql) => format!("commit of {}", sql.to_lowercase()),
-            Pattern::Action { action, .. } | Pattern::Object { action, .. } => action.clone(),
-            Pattern::Request { method, path } => format!("{method} {path}"),
-            Pattern::Command { command, .. } => command.clone(),
-            Pattern::Row { .. } => continue,
-        };
-        // A call pattern has other wildcards than a stage, and no literal values.
-        if !call.contains(['*', '{', '$', '=', '\'', '"']) {
+        if let Some(call) = call_of(pattern) {
             let stages = calls.entry(format!("\"{call}\"")).or_default();
             *stages = format!("{stages} {name}");
         }
     }
     calls
+}
+
+/// Returns the call of a stage as a step writes it between quotes, if that is possible.
+pub(super) fn call_of(pattern: &Pattern) -> Option<String> {
+    let call = match pattern {
+        Pattern::Statement(sql) => sql.to_lowercase(),
+        Pattern::Transaction(sql) => format!("commit of {}", sql.to_lowercase()),
+        Pattern::Action { action, .. } | Pattern::Object { action, .. } => action.clone(),
+        Pattern::Request { method, path } => format!("{method} {path}"),
+        // Without its key, a command would be taken for a statement.
+        Pattern::Command { command, key } => return Some(format!("{command} {}", key.as_ref()?)),
+        Pattern::Row { .. } => return None,
+    };
+    // A call pattern has other wildcards than a stage, and no literal values.
+    (!call.contains(['*', '{', '$', '=', '\'', '"'])).then_some(call)
 }
 
 /// Returns the first table that an SQL query reads, or nothing.
