@@ -109,6 +109,8 @@ pub(super) struct Check {
     name: String,
     part: Part,
     expected: Expected,
+    /// Whether the second cell is in quotes.
+    is_quoted: bool,
 }
 
 /// The `{content}` parameter, as rows of a table.
@@ -203,6 +205,7 @@ impl Check {
             name,
             part,
             expected,
+            is_quoted: unquoted(value) != value,
         })
     }
 
@@ -234,11 +237,49 @@ impl Check {
                 return Err(error.with_entries(vec![content.entry]));
             }
         }
+        for content in &contents {
+            self.verify_type(content, noun)?;
+        }
         match self.expected {
             Expected::SameOnEveryAttempt => self.verify_same(&contents, noun),
             Expected::DifferentForEachMessage => self.verify_different(&contents),
             _ => Ok(()),
         }
+    }
+
+    /// Tells `5` from `"5"` in a JSON body. The fields of a form have no types.
+    fn verify_type(&self, content: &Content, noun: &str) -> StepResult {
+        let (Part::Field(path), Expected::Value(value)) = (&self.part, &self.expected) else {
+            return Ok(());
+        };
+        let (Ok(body), Ok(Value::Number(_) | Value::Bool(_) | Value::Null)) = (
+            serde_json::from_str(&content.text()),
+            serde_json::from_str(value),
+        ) else {
+            return Ok(());
+        };
+        let found = decoding::lookup_all(&body, path);
+        let Some(actual) = found
+            .first()
+            .filter(|actual| actual.is_string() != self.is_quoted)
+        else {
+            return Ok(());
+        };
+        let expected = if self.is_quoted {
+            format!("\"{value}\"")
+        } else {
+            value.clone()
+        };
+        let rows = vec![Row::new(
+            &self.name,
+            shown(&expected),
+            shown(&actual.to_string()),
+        )];
+        let error = StepError::mismatch(
+            format!("`{}` has another type in a {noun}", self.name),
+            rows,
+        );
+        Err(error.with_entries(vec![content.entry]))
     }
 
     /// Checks one value. The error describes the expected one.
@@ -400,7 +441,11 @@ mod tests {
 
     #[test]
     fn compares_headers_and_bodies() {
-        let json = [request("M1", "key-of-M1", r#"{"a": {"b": 5, "c": "x"}}"#)];
+        let json = [request(
+            "M1",
+            "key-of-M1",
+            r#"{"a": {"b": 5, "c": "x"}, "text": "5"}"#,
+        )];
         for (name, value, expected) in [
             ("header X-Key", "${message.key}", Exit::Passed),
             ("header X-Key", "other", Exit::Failed),
@@ -409,6 +454,9 @@ mod tests {
             ("$.a.b", "5", Exit::Passed),
             ("$.a.c", "\"x\"", Exit::Passed),
             ("$.a.d", "5", Exit::Failed),
+            ("$.a.b", "\"5\"", Exit::Failed),
+            ("$.text", "5", Exit::Failed),
+            ("$.text", "\"5\"", Exit::Passed),
             ("body", r#"{"a": {"b": 5}}"#, Exit::Passed),
             ("body", r#"{"a": {"b": "5"}}"#, Exit::Failed),
             ("body", "contains 5", Exit::Passed),
