@@ -181,7 +181,15 @@ impl Query {
                 || NEGATIONS.contains(&&**term)
                 || *share >= needed
         };
+        // A step that relates two messages says something else than a sentence about one.
+        let count = |words: &[String]| {
+            words
+                .iter()
+                .filter(|word| parse_messages(word).is_some())
+                .count()
+        };
         !sentence.is_invented
+            && count(&split_words(&sentence.text)) <= count(&self.words).max(1)
             && is_negated(&sentence.text) == is_negated(&self.words.join(" "))
             && terms.all(is_covered)
     }

@@ -35,6 +35,7 @@ pub(super) fn counts(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::then(RECEIVED)
             .alias("the {dependency} received/receives {count} request(s)")
             .alias("the {dependency} was called {count} time(s) for {target}")
+            .alias("the {dependency} was called {count} time(s)")
             .doc("Counts the requests that the system sent to a service for each message, including \
              reads and failed requests. Without a message, it counts all requests, including health checks.")
             .example("Then the partner received 1 request for M1")
