@@ -186,7 +186,10 @@ impl Model {
         };
         if consumption.stopped.as_ref() == Some(stage) {
             let reasons: Vec<&str> = captured.values().map(String::as_str).collect();
-            let stop = format!("{incarnation} stopped consumption ({})", reasons.join(", "));
+            let stop = match reasons.join(", ").as_str() {
+                "" => format!("{incarnation} stopped consumption"),
+                reasons => format!("{incarnation} stopped consumption ({reasons})"),
+            };
             self.stop_reason.get_or_insert(stop);
             self.paused = true;
         } else if consumption.paused.as_ref() == Some(stage) {

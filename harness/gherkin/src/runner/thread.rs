@@ -266,6 +266,12 @@ impl<W: World> ScenarioRun<'_, W> {
                 for evidence in evidence.into_iter().chain(earlier) {
                     self.outcome.add(evidence);
                 }
+                // A violation that no excuse covers is the cause, and the excuses only follow from it.
+                if self.outcome.verdict == Exit::Failed {
+                    self.outcome
+                        .evidence
+                        .sort_by_key(|evidence| evidence.verdict == Exit::Inconclusive);
+                }
                 if let Some(reason) = invalid_reason {
                     self.outcome.invalidate(reason);
                 }
