@@ -33,8 +33,8 @@ pub struct Refusal {
     /// The name in [`crate::Table::process`].
     pub process: String,
     pub path: PathBuf,
-    /// The nearest path that exists and can be allowed. It is a directory, unless `path` is a device.
-    pub directory: PathBuf,
+    /// Whether the write needs only `path`. A new file or a deletion needs the directory around it.
+    pub is_self_contained: bool,
     pub cause: RefusalCause,
 }
 
@@ -149,16 +149,11 @@ impl Confinement {
         [namespace, self.ruleset.as_ref()].map(|handle| Some(handle?.as_fd()))
     }
 
-    /// Returns the path by which the harness can create a file that only this rehearsal sees, or `None`
-    /// after recording that `writer` was refused.
-    pub fn locate_private(&self, writer: &str, path: &Path) -> Option<PathBuf> {
+    /// Returns the path by which the harness can create a file that only this rehearsal sees.
+    pub fn locate_private(&self, path: &Path) -> Option<PathBuf> {
         let tree = self.tree();
         let path = tree.resolve(path, true);
-        if matches!(self.zone(&path).0, Zone::Viewed | Zone::Own) {
-            return Some(tree.locate(&path));
-        }
-        self.record_refusal(writer, &path, RefusalCause::Outside);
-        None
+        matches!(self.zone(&path).0, Zone::Viewed | Zone::Own).then(|| tree.locate(&path))
     }
 
     /// Returns the files in the view or the rehearsal's directories that a process has opened for writing,
@@ -199,23 +194,11 @@ impl Confinement {
         }
     }
 
-    pub(crate) fn record_refusal(&self, process: &str, path: &Path, cause: RefusalCause) {
-        let tree = self.tree();
-        // A file is often replaced, or gets a journal beside it, so its whole directory is needed.
-        let is_device = path.starts_with("/dev") && tree.metadata(path).is_some();
-        let mut candidates = path.ancestors().skip(usize::from(!is_device));
-        let directory = candidates
-            .find(|candidate| candidate.exists())
-            .unwrap_or(path);
+    pub(crate) fn record_refusal(&self, refusal: Refusal) {
         let mut log = self.log();
-        let is_known = |known: &Refusal| known.path == path;
+        let is_known = |known: &Refusal| known.path == refusal.path;
         if log.refusals.len() < MAX_REFUSALS && !log.refusals.iter().any(is_known) {
-            log.refusals.push(Refusal {
-                process: process.to_owned(),
-                path: path.to_owned(),
-                directory: directory.to_owned(),
-                cause,
-            });
+            log.refusals.push(refusal);
         }
     }
 

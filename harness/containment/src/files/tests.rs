@@ -157,7 +157,11 @@ fn every_other_write_is_refused_and_named() {
             refused(&machine, &files),
             ["outside/mine", "outside/new", "outside/alias"].map(PathBuf::from)
         );
-        assert_eq!(files.refusals()[0].directory, machine.path("outside"));
+        let refusals = files.refusals().into_iter();
+        assert_eq!(
+            Vec::from_iter(refusals.map(|refusal| refusal.is_self_contained)),
+            [true, true, false]
+        );
         machine.assert_unchanged();
     }
 }

@@ -18,7 +18,9 @@ use rehearsal_core::private_dir::remove_tree;
 
 use super::caller::Caller;
 use super::listener::{Reply, Request};
-use crate::files::{Confinement, RefusalCause, Tree, Zone, is_optional, is_tool_cache, mirror};
+use crate::files::{
+    Confinement, Refusal, RefusalCause, Tree, Zone, is_optional, is_tool_cache, mirror,
+};
 
 /// The flags of open(2) with which a call can change a file.
 pub(super) const WRITE_FLAGS: c_int = libc::O_WRONLY | libc::O_RDWR | libc::O_CREAT | libc::O_TRUNC;
@@ -34,6 +36,8 @@ pub(super) enum Action {
     OpenHow,
     /// It opens the file as `creat` does.
     Overwrite,
+    CreateDirectory,
+    /// It creates a link, a socket or another special file.
     Create,
     Remove,
     /// It changes the size, mode, owner, times or attributes of a file, and follows a link.
@@ -76,7 +80,7 @@ const fn at(number: c_long, action: Action, path: usize) -> WriteCall {
 const COMMON_CALLS: &[WriteCall] = &[
     at(libc::SYS_openat, Action::Open(2), 1),
     at(libc::SYS_openat2, Action::OpenHow, 1),
-    at(libc::SYS_mkdirat, Action::Create, 1),
+    at(libc::SYS_mkdirat, Action::CreateDirectory, 1),
     at(libc::SYS_mknodat, Action::Create, 1),
     at(libc::SYS_symlinkat, Action::Create, 2),
     at(libc::SYS_unlinkat, Action::Remove, 1),
@@ -96,7 +100,7 @@ const COMMON_CALLS: &[WriteCall] = &[
 const OLD_CALLS: &[WriteCall] = &[
     plain(libc::SYS_open, Action::Open(1), 0),
     plain(libc::SYS_creat, Action::Overwrite, 0),
-    plain(libc::SYS_mkdir, Action::Create, 0),
+    plain(libc::SYS_mkdir, Action::CreateDirectory, 0),
     plain(libc::SYS_mknod, Action::Create, 0),
     plain(libc::SYS_symlink, Action::Create, 1),
     plain(libc::SYS_unlink, Action::Remove, 0),
@@ -128,6 +132,8 @@ pub(super) struct Write {
     source: Option<PathBuf>,
     /// Whether a rename has no flag, and so replaces its target.
     replaces: bool,
+    /// See [`Refusal::is_self_contained`].
+    is_self_contained: bool,
 }
 
 impl WriteCall {
@@ -174,19 +180,24 @@ impl WriteCall {
         let found = tree.metadata(&path);
         let can_create = found.is_none() && tree.metadata(path.parent()?).is_some();
         let has_effect = match self.action {
-            Action::Create | Action::Link => can_create,
+            Action::CreateDirectory | Action::Create | Action::Link => can_create,
             Action::Remove | Action::Modify | Action::ModifyLink => found.is_some(),
             Action::Rename => tree.metadata(source.as_ref()?).is_some(),
             _ => found.is_some() || can_create && flags & libc::O_CREAT != 0,
         };
+        let is_in_place = opens || matches!(self.action, Action::Modify | Action::ModifyLink);
+        let mut is_self_contained =
+            is_in_place && found.is_some() || self.action == Action::CreateDirectory;
         // This flag creates a file without a name in the directory at the path.
         if flags & libc::O_TMPFILE == libc::O_TMPFILE {
             path.push("(unnamed)");
+            is_self_contained = false;
         }
         has_effect.then_some(Write {
             action: self.action,
             path,
             source,
+            is_self_contained,
             replaces: request.call != libc::SYS_renameat2 || request.int(4) == 0,
         })
     }
@@ -200,6 +211,7 @@ impl Write {
             path: tree.resolve(path, false),
             source: None,
             replaces: false,
+            is_self_contained: false,
         }
     }
 
@@ -228,6 +240,14 @@ impl Write {
     /// Records the write for `process`, and returns the reply.
     pub(super) fn answer(&self, process: &str, files: &Confinement) -> Reply {
         let tree = files.tree();
+        let refuse = |path: &Path, cause| {
+            files.record_refusal(Refusal {
+                process: process.to_owned(),
+                path: path.to_owned(),
+                is_self_contained: self.is_self_contained,
+                cause,
+            });
+        };
         for path in self.paths() {
             let (zone, place) = files.zone(path);
             let cause = match zone {
@@ -237,14 +257,15 @@ impl Write {
                 Zone::Own | Zone::Allowed => None,
             };
             let Some(cause) = cause else {
-                let is_file = self.action != Action::Create && !tree.locate(path).is_dir();
+                let is_file = !matches!(self.action, Action::CreateDirectory | Action::Create)
+                    && !tree.locate(path).is_dir();
                 if is_file && !is_tool_cache(path) {
                     files.record_write(path);
                 }
                 continue;
             };
             if !is_optional(path) {
-                files.record_refusal(process, path, cause);
+                refuse(path, cause);
             }
             return match self.action {
                 Action::Modify | Action::ModifyLink => Reply::Fail(Errno::EACCES),
@@ -259,7 +280,7 @@ impl Write {
                 moved.map(|()| 0).into()
             }
             (Action::Link, Some(source)) if self.crosses_overlays(files, source) => {
-                files.record_refusal(process, &self.path, RefusalCause::Link);
+                refuse(&self.path, RefusalCause::Link);
                 Reply::Continue
             }
             _ => Reply::Continue,

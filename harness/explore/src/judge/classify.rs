@@ -475,8 +475,9 @@ mod tests {
             refused: vec![RefusedWrite {
                 role: "worker".to_owned(),
                 path: path.to_owned(),
-                directory: ".".to_owned(),
-                reason: String::new(),
+                entry: ".".to_owned(),
+                is_entry_missing: false,
+                explanation: String::new(),
                 is_from_startup: false,
             }],
             ..FileAccess::default()

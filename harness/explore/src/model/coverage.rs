@@ -63,8 +63,9 @@ pub enum Gap {
     NoEffect(RoleName),
     /// The system writes to this server, or may do so, and nothing shows the result.
     NotCompared(String),
-    /// The harness has refused a write, and the system went on without it. This has the whole message.
-    RefusedWrite(String),
+    /// The system has run without a file, because a write was refused or a sample could not be loaded. This
+    /// has the whole message.
+    MissingFile(String),
     /// The requests to this service used the URL that the submit command was given.
     SubmitUrl(DependencyName),
     /// Only one of the fault-free runs made these calls.
@@ -105,7 +106,8 @@ impl Gap {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
             Self::Unstable(_) => "unstable",
-            Self::NotCompared(_) | Self::RefusedWrite(_) => "not compared",
+            Self::NotCompared(_) => "not compared",
+            Self::MissingFile(_) => "files",
             _ => "not tried",
         }
     }
@@ -135,7 +137,7 @@ impl fmt::Display for Gap {
                 f,
                 "what the system stores in `{name}`, so a lost or repeated write there cannot fail a test"
             ),
-            Self::RefusedWrite(message) => f.write_str(message),
+            Self::MissingFile(message) => f.write_str(message),
             Self::SubmitUrl(name) => write!(
                 f,
                 "faults at the requests to `{name}` that used the submit command's URL; if a \
@@ -205,12 +207,12 @@ impl Coverage {
 
     /// Adds a gap for each write that has not gone to a test's own files, unless it is known.
     pub(crate) fn add_file_access(&mut self, access: &FileAccess) {
-        self.gaps.retain(|gap| !matches!(gap, Gap::RefusedWrite(_)));
+        self.gaps.retain(|gap| !matches!(gap, Gap::MissingFile(_)));
         self.gaps.extend(
-            access
-                .describe_refusals()
+            [access.describe_refusals(), access.describe_unloaded()]
+                .concat()
                 .into_iter()
-                .map(Gap::RefusedWrite),
+                .map(Gap::MissingFile),
         );
         for gap in access.shared.iter().cloned().map(Gap::NotCompared) {
             if !self.gaps.contains(&gap) {
@@ -257,7 +259,7 @@ impl Coverage {
                 list(&mut self.bookkeeping.iter()),
             ),
             (
-                "ignored (files written without work, unless in `explore.compare`)",
+                "ignored (also written at startup or while idle; see `explore.compare`)",
                 list(&mut self.bookkeeping_files.iter()),
             ),
             (

@@ -108,9 +108,13 @@ impl ExploreError {
         }
     }
 
-    /// Puts the refused writes in front of this error, if they could be its cause.
+    /// Puts the refused writes and the shared files in front of this error, if they could be its cause.
     pub(crate) fn after_refused_writes(self, access: &FileAccess) -> Self {
-        let refusals = access.describe_refusals();
+        let mut refusals = access.describe_refusals();
+        // A process may fail to start because of the PID file of a parallel one.
+        if self.is_harness_error() {
+            refusals.extend(access.describe_shared());
+        }
         let is_explained = matches!(self, Self::Rehearsal(RehearsalError::RefusedWrites { .. }));
         if refusals.is_empty()
             || is_explained

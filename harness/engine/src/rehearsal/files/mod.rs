@@ -46,6 +46,8 @@ pub(super) struct Files {
     temporary: Option<PathBuf>,
     /// What a sample has brought.
     loaded: OnceLock<Difference>,
+    /// See [`FileAccess::unloaded`].
+    unloaded: OnceLock<BTreeSet<String>>,
     /// The files that had been written or refused when the processes became ready.
     at_startup: OnceLock<BTreeSet<PathBuf>>,
 }
@@ -97,6 +99,7 @@ impl Files {
             scratch,
             temporary,
             loaded: OnceLock::new(),
+            unloaded: OnceLock::new(),
             at_startup: OnceLock::new(),
         })
     }
@@ -177,6 +180,7 @@ impl Files {
         let shared = files.shared().into_iter();
         FileAccess {
             refused: refused.collect(),
+            unloaded: self.unloaded.get().cloned().unwrap_or_default(),
             shared: shared
                 .map(|path| self.protection.roots().describe(&path))
                 .collect(),
@@ -185,13 +189,18 @@ impl Files {
 
     /// Writes the files of a sample. [`Self::read`] then reports only the changes to them.
     pub(super) async fn load(&self, files: &BTreeMap<PathBuf, Content>) -> io::Result<()> {
+        let mut unloaded = BTreeSet::new();
         for (address, content) in files {
             let Some(file) = self.locate(address) else {
+                unloaded.extend(address.parent().map(|parent| parent.display().to_string()));
                 continue;
             };
             fs::create_dir_all(file.parent().unwrap_or(&file))?;
             fs::write(file, &content.0)?;
         }
+        // With a scratch directory, `harvest` saves each upload for both places.
+        unloaded.retain(|directory| self.scratch.is_none() && !directory.starts_with(SCRATCH));
+        self.unloaded.get_or_init(|| unloaded);
         let loaded = self.difference().await?;
         self.loaded.get_or_init(|| loaded);
         Ok(())
@@ -203,7 +212,7 @@ impl Files {
         if store == SCRATCH {
             return Some(path);
         }
-        self.confinement.as_ref()?.locate_private("sample", &path)
+        self.confinement.as_ref()?.locate_private(&path)
     }
 
     /// Returns the content of each file that the system has written, by its address.

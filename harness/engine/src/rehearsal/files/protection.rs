@@ -16,8 +16,8 @@ use rehearsal_core::state::{HOME, PROJECT, TEMPORARY};
 use rehearsal_manifest::{Backlog, Manifest};
 use rehearsal_process::Registry;
 
-use super::absolute_variable;
 use super::refusal::{FileAccess, RefusedWrite};
+use super::{absolute_variable, sqlite};
 use crate::rehearsal::network::role_of;
 
 /// Lists the paths to allow if the machine has no views, as `PATH` does. It is for a throwaway checkout.
@@ -232,33 +232,32 @@ impl Protection {
     }
 
     pub(super) fn explain(&self, refusal: &Refusal, is_from_startup: bool) -> RefusedWrite {
-        let missing = self
-            .allowed
-            .iter()
-            .find(|entry| refusal.path.starts_with(entry) && !entry.exists());
-        let root = self
-            .roots
-            .find(&refusal.path)
-            .and_then(|(store, _)| self.roots.get(store));
-        let reason = match (refusal.cause, missing, &self.views) {
-            (RefusalCause::Foreign, ..) => {
-                "a directory on the way to it belongs to another user or group, so it cannot be copied".to_owned()
-            }
-            (RefusalCause::Link, ..) => {
-                "a hard link cannot connect the copies of two directories".to_owned()
-            }
-            (_, Some(entry), _) => {
-                format!("{} is in `files.allow`, but does not exist yet", self.roots.describe(entry))
-            }
-            _ if root.is_none() => "it is outside the project, the home directory and /tmp".to_owned(),
-            (.., Err(reason)) => format!("{reason} ({GUIDE})"),
-            _ => format!("another file system is mounted there or nearby, so it cannot be copied ({GUIDE})"),
+        let store = self.roots.find(&refusal.path).map(|(store, _)| store);
+        let elsewhere =
+            format!("point the system to `${{scratch}}`, or make a copy possible ({GUIDE})");
+        let (reason, remedy) = match (refusal.cause, &self.views) {
+            (RefusalCause::Foreign, _) => (
+                "a directory on the way to it belongs to another user or group",
+                "change that with `chown`".to_owned(),
+            ),
+            (RefusalCause::Link, _) => (
+                "a hard link cannot connect the copies of two directories",
+                "keep both files in the project".to_owned(),
+            ),
+            _ if store.is_none() => (
+                "it is outside the project, the home directory and /tmp",
+                "point the system to one of those".to_owned(),
+            ),
+            (_, Err(reason)) => (reason.as_str(), elsewhere),
+            _ => ("another file system is mounted there or nearby", elsewhere),
         };
+        let entry = narrowest_entry(refusal);
         RefusedWrite {
             role: role_of(&refusal.process).to_owned(),
             path: self.roots.describe(&refusal.path),
-            directory: self.roots.describe(&refusal.directory),
-            reason,
+            entry: self.roots.describe(entry),
+            is_entry_missing: !entry.exists(),
+            explanation: format!("{reason}; {remedy}"),
             is_from_startup,
         }
     }
@@ -277,6 +276,14 @@ impl Protection {
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
+}
+
+/// Returns the least that `files.allow` needs for the write.
+fn narrowest_entry(refusal: &Refusal) -> &Path {
+    // A database gets a journal beside it.
+    let is_enough = refusal.is_self_contained && !sqlite::is_database(&refusal.path);
+    let directory = refusal.path.parent().filter(|_| !is_enough);
+    directory.unwrap_or(&refusal.path)
 }
 
 fn find_roots(manifest: &Manifest, registry: &Registry) -> Roots {

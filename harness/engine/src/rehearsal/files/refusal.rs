@@ -14,9 +14,11 @@ pub struct RefusedWrite {
     /// The file, as `files.allow` takes it.
     pub path: String,
     /// The entry of `files.allow` that would let the write through.
-    pub directory: String,
-    /// Follows the word "because".
-    pub reason: String,
+    pub entry: String,
+    /// Whether the user has to create that directory first.
+    pub is_entry_missing: bool,
+    /// The reason, which follows the word "because", and a remedy that keeps the real files safe.
+    pub explanation: String,
     /// Whether the processes became ready after it, and so can do without the file.
     pub is_from_startup: bool,
 }
@@ -28,6 +30,8 @@ pub struct FileAccess {
     pub refused: Vec<RefusedWrite>,
     /// The entries of `files.allow` that were written to.
     pub shared: BTreeSet<String>,
+    /// The directories in which a sample has files, although a rehearsal has no copy of them.
+    pub unloaded: BTreeSet<String>,
 }
 
 impl FileAccess {
@@ -38,31 +42,56 @@ impl FileAccess {
             }
         }
         self.shared.extend(other.shared);
+        self.unloaded.extend(other.unloaded);
     }
 
     pub fn has_refused(&self, write: &RefusedWrite) -> bool {
         self.refused.iter().any(|known| known.path == write.path)
     }
 
-    /// Describes the first refused write in each directory, with the line that allows it.
+    /// Describes the first refused write for each line that would allow some, with that line.
     pub fn describe_refusals(&self) -> Vec<String> {
         self.describe_refusals_if(|_| true)
     }
 
     /// Like [`Self::describe_refusals`], for the writes that `is_selected`.
     pub fn describe_refusals_if(&self, is_selected: impl Fn(&RefusedWrite) -> bool) -> Vec<String> {
-        let mut directories = BTreeSet::new();
+        let mut entries = BTreeSet::new();
         let writes = self.refused.iter().filter(|write| is_selected(write));
-        let first = writes.filter(|write| directories.insert(&write.directory));
+        let first = writes.filter(|write| entries.insert(&write.entry));
         first.take(MAX_DESCRIBED).map(describe).collect()
     }
 
-    /// Describes the refusals and the shared files, for a run that has not failed because of them.
+    /// Describes the real files that were changed, and what follows from that.
+    pub fn describe_shared(&self) -> Vec<String> {
+        let describe = |path| {
+            format!(
+                "all rehearsals share the real files in {path}, and the system has changed some; keep a \
+                 PID file or a lock in `${{scratch}}` instead"
+            )
+        };
+        self.shared.iter().map(describe).collect()
+    }
+
+    /// Describes the files that samples have to do without.
+    pub fn describe_unloaded(&self) -> Vec<String> {
+        let describe = |path| {
+            format!(
+                "samples lack their files in {path}, because a rehearsal has no copy of that directory; \
+                 set `MEDIA_ROOT` to `${{scratch}}/media`, and harvest again"
+            )
+        };
+        self.unloaded.iter().map(describe).collect()
+    }
+
+    /// Describes all of the access, for a run that has not failed because of it.
     pub fn warnings(&self) -> Vec<String> {
-        let shared = self.shared.iter().map(|path| {
-            format!("the system has changed real files in {path}, which all rehearsals share")
-        });
-        self.describe_refusals().into_iter().chain(shared).collect()
+        [
+            self.describe_refusals(),
+            self.describe_shared(),
+            self.describe_unloaded(),
+        ]
+        .concat()
     }
 }
 
@@ -70,14 +99,18 @@ fn describe(write: &RefusedWrite) -> String {
     let RefusedWrite {
         role,
         path,
-        directory,
-        reason,
+        explanation,
         ..
     } = write;
-    let entry = serde_json::Value::from(directory.as_str());
+    let entry = serde_json::Value::from(write.entry.as_str());
+    let create = if write.is_entry_missing {
+        "create that directory and "
+    } else {
+        ""
+    };
     format!(
-        "refused a write of `{role}` to {path}, because {reason}; if the system may change the real \
-         files, add this line to the manifest:\n  files: {{ allow: [{entry}] }}"
+        "refused a write of `{role}` to {path}, because {explanation}\nto let every test change the real \
+         files, which are then not compared, {create}add this line to the manifest:\n  files: {{ allow: [{entry}] }}"
     )
 }
 
@@ -89,8 +122,9 @@ mod tests {
         let write = |path: &&str| RefusedWrite {
             role: "worker".to_owned(),
             path: (*path).to_owned(),
-            directory: path.rsplit_once('/').unwrap().0.to_owned(),
-            reason: "it is outside".to_owned(),
+            entry: path.rsplit_once('/').unwrap().0.to_owned(),
+            is_entry_missing: false,
+            explanation: "it is outside".to_owned(),
             is_from_startup: false,
         };
         FileAccess {
