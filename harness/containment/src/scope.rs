@@ -37,6 +37,8 @@ struct State {
 pub enum FileUse {
     /// It has run the file, or asked for its metadata.
     Checked,
+    /// It has only added to the end of the file, as to a log.
+    Appended,
     Written,
     /// It has opened the file or directory for reading.
     Read,

@@ -71,12 +71,15 @@ impl FileCall {
         let Some(path) = caller.absolute_path(directory, request.arguments[self.path])? else {
             return Ok(None);
         };
+        let flags = request.int(self.path + 1);
         let usage = if !self.opens {
             FileUse::Checked
-        } else if request.int(self.path + 1) & libc::O_ACCMODE == libc::O_WRONLY {
-            FileUse::Written
-        } else {
+        } else if flags & libc::O_ACCMODE != libc::O_WRONLY {
             FileUse::Read
+        } else if flags & (libc::O_APPEND | libc::O_TRUNC) == libc::O_APPEND {
+            FileUse::Appended
+        } else {
+            FileUse::Written
         };
         Ok(Some((path, usage)))
     }

@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use rehearsal_containment::{Change, FileUse, Tree, View};
+use rehearsal_containment::{FileUse, View};
 use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::{PrivateDir, remove_tree};
 use rehearsal_core::state::digest;
@@ -25,6 +25,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::command::display_command;
 use super::used_files::{UsedFiles, is_ignored};
+use super::written_files::{self, WrittenFiles};
 
 const MAX_ENTRIES: usize = 8;
 /// Limits how old the timestamps in seeded rows can become.
@@ -32,10 +33,8 @@ const MAX_AGE: Duration = Duration::from_hours(7 * 24);
 
 const LOCK: &str = "lock";
 const DATA: &str = "data";
-/// The directory in an entry that stands for `/`, and has the written files.
+/// The directory in an entry that has the written files.
 const FILES: &str = "files";
-/// Lists the paths that the commands have written or deleted, each with whether it was replaced as a whole.
-const CHANGES: &str = "changes.json";
 const USED_FILES: &str = "used-files.json";
 /// The file in an entry that holds the ID of the run that wrote it, and the digest of its data.
 const RECORD: &str = "record";
@@ -116,16 +115,9 @@ impl Cache {
 
     /// Makes the changes of the commands in `view`. Call this only after [`Self::find`].
     pub(super) fn restore_files(&self, view: Option<&View>) -> io::Result<()> {
-        let Some(view) = view else {
-            return Ok(());
-        };
-        let saved = Tree::new(self.entry.join(FILES));
-        let changes: Vec<(PathBuf, bool)> =
-            serde_json::from_slice(&fs::read(self.entry.join(CHANGES))?)?;
-        let mut changes = changes
-            .into_iter()
-            .map(|(path, is_whole)| Change { path, is_whole });
-        changes.try_for_each(|change| view.tree().copy_from(&saved, &change))
+        view.map_or(Ok(()), |view| {
+            written_files::restore(&self.entry.join(FILES), view)
+        })
     }
 
     /// Removes an unusable entry. If that fails, the next run also finds the entry unusable.
@@ -144,14 +136,9 @@ impl Cache {
         let mut files = files.ok_or_else(|| {
             io::Error::other("the harness cannot see which files the commands read")
         })?;
-        let changes = view.map(View::changes).transpose()?.unwrap_or_default();
-        // The saved version of a file hides the real one, even if the commands have only appended to it.
-        for change in changes.iter().filter(|change| change.is_whole) {
-            let usage = files.entry(change.path.clone()).or_insert(FileUse::Checked);
-            if *usage == FileUse::Written {
-                *usage = FileUse::Checked;
-            }
-        }
+        let written = view
+            .map(|view| WrittenFiles::new(view, &mut files))
+            .transpose()?;
         let used = UsedFiles::new(files, &self.inputs.root, run.as_str(), self.opened)?;
         // The entry's name was computed before the commands ran, and must still describe their
         // inputs.
@@ -161,14 +148,9 @@ impl Cache {
         let unfinished = self.entry.with_extension(run.as_str());
         let write = || {
             copy_tree(data, &unfinished.join(DATA))?;
-            if let Some(view) = view {
-                save_files(view, &changes, &unfinished.join(FILES))?;
-            }
-            let listed: Vec<_> = changes
+            written
                 .iter()
-                .map(|change| (&change.path, change.is_whole))
-                .collect();
-            fs::write(unfinished.join(CHANGES), serde_json::to_vec(&listed)?)?;
+                .try_for_each(|written| written.save(&unfinished.join(FILES)))?;
             let record = format!("{run} {}", entry_digest(&unfinished)?);
             fs::write(unfinished.join(RECORD), record)?;
             fs::write(unfinished.join(USED_FILES), serde_json::to_vec(&used)?)?;
@@ -303,19 +285,10 @@ impl Inputs {
     }
 }
 
-fn save_files(view: &View, changes: &[Change], directory: &Path) -> io::Result<()> {
-    let saved = Tree::new(directory);
-    for change in changes {
-        fs::create_dir_all(saved.locate(change.path.parent().unwrap_or(&change.path)))?;
-        saved.copy_from(&view.tree(), change)?;
-    }
-    Ok(())
-}
-
 /// Returns one digest of what an entry restores. A saved link can lead anywhere, so none is followed.
 fn entry_digest(entry: &Path) -> io::Result<String> {
     let mut listing = Vec::new();
-    let mut pending = Vec::from([DATA, FILES, CHANGES].map(|name| entry.join(name)));
+    let mut pending = Vec::from([DATA, FILES].map(|name| entry.join(name)));
     while let Some(path) = pending.pop() {
         let content = match fs::read_link(&path) {
             Ok(target) => target.to_string_lossy().into_owned(),

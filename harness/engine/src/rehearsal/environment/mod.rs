@@ -11,6 +11,7 @@ mod command;
 mod error;
 mod prepare;
 mod used_files;
+mod written_files;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

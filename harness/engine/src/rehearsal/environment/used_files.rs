@@ -61,7 +61,11 @@ impl UsedFiles {
                 !path.starts_with(root) && VIRTUAL.iter().any(|top| path.starts_with(top));
             // The harness's own files, such as its certificate, are new in each run.
             let is_own = path.to_string_lossy().contains(run);
-            if usage == FileUse::Written || is_virtual || is_own || is_ignored(&path) {
+            if matches!(usage, FileUse::Appended | FileUse::Written)
+                || is_virtual
+                || is_own
+                || is_ignored(&path)
+            {
                 continue;
             }
             if fs::metadata(&path)
