@@ -289,7 +289,7 @@ fn the_check_notices_another_supervisor() {
 
 #[test]
 fn notes_the_files_that_a_process_uses() {
-    use crate::scope::FileUse::{Checked, Read, Written};
+    use crate::scope::FileUse::{Appended, Checked, Read, Written};
 
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().canonicalize().unwrap();
@@ -299,7 +299,7 @@ fn notes_the_files_that_a_process_uses() {
         ..Table::new("test")
     });
     let script = format!(
-        "os.chdir('{}'); os.listdir(); os.path.exists('seeds'); open('log', 'a')",
+        "os.chdir('{}'); os.listdir(); os.path.exists('seeds'); open('log', 'a'); open('out', 'w')",
         root.display()
     );
     let process = thread::spawn(move || {
@@ -309,8 +309,8 @@ fn notes_the_files_that_a_process_uses() {
     process.join().unwrap();
     let files = scope.files().unwrap();
     assert_eq!(
-        ["", "seeds", "log"].map(|name| files[&root.join(name)]),
-        [Read, Checked, Written]
+        ["", "seeds", "log", "out"].map(|name| files[&root.join(name)]),
+        [Read, Checked, Appended, Written]
     );
     scope.add(Table::new("unwatched"));
     assert_eq!(scope.files(), None);
