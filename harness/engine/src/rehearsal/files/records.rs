@@ -1,7 +1,7 @@
 //! Turns changed files into records. See [`StoreKind::Files`].
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -68,6 +68,12 @@ impl Difference {
             .flatten()
             .any(|path| sqlite::is_database(path))
         {
+            // Many frameworks open their database for writing although they only read it.
+            if let [Some(before), Some(after)] = &versions
+                && sqlite::is_untouched(before, after)
+            {
+                return Ok(());
+            }
             let address = format!("{store}/{name}");
             let mut tables = [Vec::new(), Vec::new()];
             for (tables, version) in tables.iter_mut().zip(&versions) {
@@ -85,6 +91,14 @@ impl Difference {
             }
             return Ok(());
         }
+        let record = |line: String| Record::new([("path", name.into()), ("line", line.into())]);
+        if let [Some(before), Some(after)] = &versions
+            && let Some(lines) = appended_lines(before, after)
+        {
+            let records = lines.into_iter().map(record).collect();
+            self.insert(Store::new(StoreKind::Files, store.to_owned(), records));
+            return Ok(());
+        }
         // The lines of a deleted file would say nothing that its digest does not.
         let is_deleted = versions[1].is_none();
         let exists_in_both = versions.iter().all(Option::is_some);
@@ -98,7 +112,6 @@ impl Difference {
                 }
                 lines => lines.map_err(failed)?,
             };
-            let record = |line: String| Record::new([("path", name.into()), ("line", line.into())]);
             io::Result::Ok(lines.into_iter().flatten().map(record).collect())
         };
         let [before, after] = versions;
@@ -186,6 +199,32 @@ fn entries_of(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         .map(|entry| entry.path())
 }
 
+/// Returns the new lines if `after` only adds whole lines to `before`. A developer's log can be far too long
+/// to read as lines.
+fn appended_lines(before: &Path, after: &Path) -> Option<Vec<String>> {
+    const BLOCK_LEN: usize = 64 << 10;
+    let [old, new] =
+        [before, after].map(|path| path.symlink_metadata().ok().filter(Metadata::is_file));
+    let old = old.filter(|old| old.len() > 0)?;
+    new.filter(|new| {
+        new.permissions() == old.permissions() && new.len() < old.len() + MAX_TEXT_LEN
+    })?;
+    let mut before = File::open(before).ok()?;
+    let mut after = File::open(after).ok()?;
+    let mut blocks = [vec![0; BLOCK_LEN], vec![0; BLOCK_LEN]];
+    let [expected, found] = &mut blocks;
+    let mut last = None;
+    while let length @ 1.. = before.read(expected).ok()? {
+        after.read_exact(&mut found[..length]).ok()?;
+        last = Some(expected[length - 1]).filter(|_| expected[..length] == found[..length]);
+        last?;
+    }
+    let end = io::read_to_string(after).ok()?;
+    let has_whole_lines =
+        last == Some(b'\n') && (end.is_empty() || end.ends_with('\n')) && !end.contains('\0');
+    has_whole_lines.then(|| end.split_terminator('\n').map(str::to_owned).collect())
+}
+
 /// Returns the lines of a text file, or the digest of any other file. Other facts are lines in parentheses,
 /// such as `(empty file)` or `(mode 600)`. Sockets and FIFOs have no content.
 fn lines_of(path: &Path, as_digest: bool, exists_in_both: bool) -> io::Result<Vec<String>> {
@@ -267,6 +306,14 @@ mod tests {
             lines(compare(&before, &after).await),
             [["ledger: kept"], ["ledger: lost"]]
         );
+    }
+
+    #[tokio::test]
+    async fn lines_that_are_added_to_a_long_file_count_one_by_one() {
+        let long = "old line\n".repeat(1 << 20);
+        let after = format!("{long}sold\nsold\n");
+        let difference = compare(&[("ledger", &long)], &[("ledger", &after)]).await;
+        assert_eq!(lines(difference), [vec!["ledger: sold"; 2], vec![]]);
     }
 
     #[tokio::test]

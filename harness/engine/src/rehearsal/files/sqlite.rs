@@ -14,6 +14,8 @@ use sqlx::{
 const HEADER: &[u8; 16] = b"SQLite format 3\0";
 /// The ends of the names of the files that belong to a database. The last is only an index of the log.
 const COMPANIONS: [&str; 3] = ["-journal", "-wal", "-shm"];
+/// Likewise for the files that hold data, including the database itself.
+const PARTS: [&str; 3] = ["", "-journal", "-wal"];
 /// The result codes `SQLITE_CORRUPT` and `SQLITE_NOTADB`.
 const DAMAGE_CODES: [&str; 2] = ["11", "26"];
 /// A copy is torn only if a commit ends while it is made.
@@ -34,6 +36,23 @@ pub(super) fn is_companion(path: &Path) -> bool {
     let name = path.to_string_lossy();
     let mut databases = COMPANIONS.iter().filter_map(|end| name.strip_suffix(end));
     databases.any(|database| is_database(Path::new(database)))
+}
+
+/// Returns whether nothing has been written to `copy` since an overlay made it from `original`.
+pub(super) fn is_untouched(original: &Path, copy: &Path) -> bool {
+    let stamp = |path: PathBuf| {
+        let found = path.metadata().ok().filter(|found| found.len() > 0)?;
+        Some((found.len(), found.modified().ok()))
+    };
+    PARTS
+        .iter()
+        .all(|end| stamp(part(original, end)) == stamp(part(copy, end)))
+}
+
+fn part(database: &Path, end: &str) -> PathBuf {
+    let mut name = database.as_os_str().to_owned();
+    name.push(end);
+    name.into()
 }
 
 /// Returns a store for each table, and one for the schema. Their names start with `address`.
@@ -65,13 +84,7 @@ pub(super) async fn read(path: &Path, address: &str) -> io::Result<Vec<Store>> {
 }
 
 fn copy_between_commits(from: &Path, to: &Path) -> io::Result<()> {
-    let with = |path: &Path, end: &str| {
-        let mut name = path.as_os_str().to_owned();
-        name.push(end);
-        PathBuf::from(name)
-    };
-    let parts = ["", COMPANIONS[0], COMPANIONS[1]];
-    let read_all = || parts.map(|end| fs::read(with(from, end)).ok());
+    let read_all = || PARTS.map(|end| fs::read(part(from, end)).ok());
     let mut contents = read_all();
     for _ in 0..MAX_COPIES {
         let again = read_all();
@@ -80,8 +93,8 @@ fn copy_between_commits(from: &Path, to: &Path) -> io::Result<()> {
         }
         contents = again;
     }
-    for (end, content) in parts.iter().zip(contents) {
-        content.map_or(Ok(()), |content| fs::write(with(to, end), content))?;
+    for (end, content) in PARTS.iter().zip(contents) {
+        content.map_or(Ok(()), |content| fs::write(part(to, end), content))?;
     }
     Ok(())
 }
@@ -169,7 +182,8 @@ mod tests {
                 insert into "a ""b" values (1, 2.5, null), (2, 'free', x'ff');
                 begin; delete from "a ""b""#;
             open.execute(script).await.unwrap();
-            assert!(is_database(&path));
+            assert!(is_database(&path) && is_untouched(&path, &path));
+            assert!(!is_untouched(&path, &directory.path().join("missing")));
             let stores = read(&path, "./shop.db").await.unwrap();
             let table = &stores[1];
             assert_eq!(
