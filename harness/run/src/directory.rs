@@ -1,8 +1,8 @@
 //! The directory of one run's reports.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 use rehearsal_core::private_dir::create_output_dir;
@@ -35,13 +35,13 @@ impl RunDirectory {
             .flatten()
             .all(|entry| is_own(&entry.path()))
         {
-            fs::write(reports.join(IGNORE_FILE), IGNORE_ALL)?;
+            ignore_in_git(reports)?;
         }
         create_output_dir(&path)?;
         let lock = File::open(&path)?;
         // A file system without locks still has to work. `is_in_use` knows that case.
         let _ = lock.lock_shared();
-        fs::write(path.join(IGNORE_FILE), IGNORE_ALL)?;
+        ignore_in_git(&path)?;
         Ok(Self { _lock: lock })
     }
 
@@ -67,6 +67,15 @@ impl RunDirectory {
                 && consists_of(time, 6, char::is_ascii_digit)
                 && consists_of(suffix, 6, char::is_ascii_hexdigit))
     }
+}
+
+/// Whatever the umask is, no other user may change the file.
+fn ignore_in_git(directory: &Path) -> io::Result<()> {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o644);
+    options
+        .open(directory.join(IGNORE_FILE))?
+        .write_all(IGNORE_ALL.as_bytes())
 }
 
 /// Returns whether `path` is a run or the link to the latest one.
