@@ -24,7 +24,7 @@ use crate::thread::{Program, Signals, Stat, Thread};
 #[derive(Default)]
 pub(crate) struct Members {
     processes: BTreeMap<i32, Process>,
-    /// See [`Table::arrivals`].
+    /// See [`Table::take_arrivals`].
     arrivals: usize,
     /// The CPU time that the processes were seen to use.
     pub(crate) cpu: Duration,
@@ -64,7 +64,7 @@ impl Members {
     /// second kind includes database sessions and daemons, which descend from none of the first.
     pub(crate) fn admit(&mut self, roots: &[i32], table: &Table, inode: u64) {
         let mut arrivals = Vec::new();
-        for arrival in table.arrivals(&mut self.arrivals) {
+        for arrival in table.take_arrivals(&mut self.arrivals) {
             match arrival {
                 Id::Global(id) => arrivals.push(id),
                 Id::Local { namespace, .. } => arrivals.extend(processes_in(namespace)),

@@ -191,14 +191,20 @@ impl Table {
         self.layout().arrivals[index].store(process.into(), SeqCst);
     }
 
-    /// Returns the processes that have joined after the first `known`, and updates that count.
-    pub(crate) fn arrivals(&self, known: &mut usize) -> Vec<Id> {
-        let arrived: usize = number(&self.layout().arrived);
-        // The ring has overwritten any older arrivals.
-        let new = (*known).max(arrived.saturating_sub(CAPACITY))..arrived;
-        *known = arrived;
-        new.map(|index| Id::parse(self.layout().arrivals[index % CAPACITY].load(SeqCst)))
-            .collect()
+    /// Removes the processes that have joined from the ring, and adds their number to `taken`.
+    pub(crate) fn take_arrivals(&self, taken: &mut usize) -> Vec<Id> {
+        if *taken == number::<usize>(&self.layout().arrived) {
+            return Vec::new();
+        }
+        // A process counts itself before it writes its ID, so the count cannot say which entries
+        // are complete. An ID that is still missing keeps `taken` low until a later call finds it.
+        let entries = self.layout().arrivals.iter();
+        let complete = entries.filter(|entry| entry.load(SeqCst) != 0);
+        let ids: Vec<_> = complete
+            .map(|entry| Id::parse(entry.swap(0, SeqCst)))
+            .collect();
+        *taken += ids.len();
+        ids
     }
 
     /// Returns the waits of the processes whose IDs `resolve` knows.
@@ -303,5 +309,36 @@ pub(crate) fn wake(wait: &Wait, thread: i32) {
         let call = libc::SYS_rt_tgsigqueueinfo;
         // SAFETY: The kernel only reads `info`, which has the size of a `siginfo_t`.
         unsafe { libc::syscall(call, wait.process, thread, WAKE, info.as_ptr()) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table() -> Table {
+        let directory = tempfile::tempdir().unwrap();
+        Table::create(&directory.path().join("table")).unwrap()
+    }
+
+    #[test]
+    fn a_process_that_writes_its_id_late_is_not_missed() {
+        let (table, mut taken) = (table(), 0);
+        table.layout().arrived.fetch_add(1, SeqCst);
+        table.announce(8);
+        assert_eq!(table.take_arrivals(&mut taken), [Id::Global(8)]);
+
+        table.layout().arrivals[0].store(7, SeqCst);
+        assert_eq!(table.take_arrivals(&mut taken), [Id::Global(7)]);
+        assert_eq!(table.take_arrivals(&mut taken), []);
+    }
+
+    #[test]
+    fn each_arrival_is_taken_once_when_the_ring_wraps() {
+        let (table, mut taken) = (table(), 0);
+        for process in (1..).take(CAPACITY + 2) {
+            table.announce(process);
+            assert_eq!(table.take_arrivals(&mut taken), [Id::Global(process)]);
+        }
     }
 }
