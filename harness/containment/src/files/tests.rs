@@ -159,7 +159,9 @@ fn every_other_write_is_refused_and_named() {
         );
         let refusals = files.refusals().into_iter();
         assert_eq!(
-            Vec::from_iter(refusals.map(|refusal| refusal.is_self_contained)),
+            refusals
+                .map(|refusal| refusal.is_self_contained)
+                .collect::<Vec<_>>(),
             [true, true, false]
         );
         machine.assert_unchanged();
