@@ -323,7 +323,8 @@ mod tests {
 
     #[test]
     fn a_process_that_writes_its_id_late_is_not_missed() {
-        let (table, mut taken) = (table(), 0);
+        let table = table();
+        let mut taken = 0;
         table.layout().arrived.fetch_add(1, SeqCst);
         table.announce(8);
         assert_eq!(table.take_arrivals(&mut taken), [Id::Global(8)]);
@@ -335,7 +336,8 @@ mod tests {
 
     #[test]
     fn each_arrival_is_taken_once_when_the_ring_wraps() {
-        let (table, mut taken) = (table(), 0);
+        let table = table();
+        let mut taken = 0;
         for process in (1..).take(CAPACITY + 2) {
             table.announce(process);
             assert_eq!(table.take_arrivals(&mut taken), [Id::Global(process)]);
