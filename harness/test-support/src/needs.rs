@@ -2,7 +2,8 @@
 //!
 //! A skipped test prints `SKIPPED` directly to stderr, so that the test runner does not hide it. If
 //! the missing requirement is listed in `REHEARSE_REQUIRE`, the test fails instead. `.ci/run` sets
-//! that variable to the requirements that are installed on the machine.
+//! that variable to the requirements that are installed on the machine. `harness/cases/run` reads
+//! it too.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -16,8 +17,6 @@ pub enum Requirement {
     /// Docker Compose. `.ci/run --full` installs it.
     Compose,
     Postgres,
-    /// MariaDB, MySQL, their drivers and the other S3 servers. `.ci/run --full` installs them.
-    Stores,
     RabbitMq,
     Redis,
     /// `musl-gcc`, which builds the programs of scratch and musl images.
@@ -27,12 +26,6 @@ pub enum Requirement {
     /// An editor with a client for language servers.
     Neovim,
     Go,
-    /// A JDK.
-    Java,
-    /// Node.js and `npm`.
-    Node,
-    /// Ruby and its Redis client.
-    Ruby,
     /// Permission to create PID and mount namespaces.
     Namespaces,
     /// A kernel with Landlock.
@@ -47,16 +40,12 @@ impl Requirement {
             Self::Docker => "docker",
             Self::Compose => "compose",
             Self::Postgres => "postgres",
-            Self::Stores => "stores",
             Self::RabbitMq => "rabbitmq",
             Self::Redis => "redis",
             Self::Musl => "musl",
             Self::Chromium => "chromium",
             Self::Neovim => "neovim",
             Self::Go => "go",
-            Self::Java => "java",
-            Self::Node => "node",
-            Self::Ruby => "ruby",
             Self::Namespaces => "namespaces",
             Self::Landlock => "landlock",
             Self::Packages => "packages",
@@ -117,32 +106,6 @@ pub fn go() -> bool {
     Requirement::Go.is_met_by(Command::new("go").arg("version"))
 }
 
-/// Returns whether a JDK is installed. If not, reports the test as skipped.
-pub fn java() -> bool {
-    Requirement::Java.is_met_by(Command::new("javac").arg("-version"))
-}
-
-/// Returns whether this user can mount file systems. If not, reports the test as skipped.
-pub fn mounts() -> bool {
-    Requirement::Namespaces.is_met_by(Command::new("unshare").args(["--mount", "true"]))
-}
-
-/// Returns whether `npm` is installed. If not, reports the test as skipped.
-pub fn node() -> bool {
-    Requirement::Node.is_met_by(Command::new("npm").arg("--version"))
-}
-
-/// Returns whether Ruby and its Redis client are installed. If not, reports the test as skipped.
-pub fn ruby() -> bool {
-    Requirement::Ruby.is_met_by(Command::new("ruby").args(["-e", "require 'redis'"]))
-}
-
-/// Like [`ruby`], and also for Rails and Puma.
-pub fn rails() -> bool {
-    let script = "require 'redis'; require 'logger'; require 'rails'; require 'puma'";
-    Requirement::Ruby.is_met_by(Command::new("ruby").args(["-e", script]))
-}
-
 /// Returns whether `rabbitmq-server` is installed. If not, reports the test as skipped.
 pub fn rabbitmq() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -157,18 +120,6 @@ pub fn rabbitmq() -> bool {
 /// Returns whether `redis-server` is installed. If not, reports the test as skipped.
 pub fn redis() -> bool {
     Requirement::Redis.is_met_by(Command::new("redis-server").arg("--version"))
-}
-
-/// Returns the first of `paths` that is missing, after it has reported the test as skipped.
-pub fn missing_store<'a>(paths: &[&'a std::path::Path]) -> Option<&'a std::path::Path> {
-    let missing = paths.iter().copied().find(|path| !path.exists())?;
-    Requirement::Stores.report_missing(format!("{} is missing", missing.display()));
-    Some(missing)
-}
-
-/// Returns whether `musl-gcc` is installed. If not, reports the test as skipped.
-pub fn musl() -> bool {
-    Requirement::Musl.is_met_by(Command::new("musl-gcc").arg("--version"))
 }
 
 /// Returns whether Neovim is installed. If not, reports the test as skipped.

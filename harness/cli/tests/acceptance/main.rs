@@ -8,32 +8,24 @@
 #[path = "../it/sandbox.rs"]
 mod sandbox;
 
-mod amqp_systems;
-mod applications;
 mod browser;
-mod cases;
+mod case;
 mod compose;
 mod crowd;
-mod designs;
 mod desk_forms;
 mod docs;
 mod editor;
 mod explore;
-mod foreign;
 mod foreign_containers;
-mod how_to;
 mod python;
 mod python_system;
 mod record;
-mod redis_servers;
-mod redis_systems;
 mod reference_system;
 mod reports;
 mod rust_guide;
 mod security;
 mod shards;
 mod summary;
-mod table_systems;
 mod tls;
 
 use test_support::{mentions, needs, wording};

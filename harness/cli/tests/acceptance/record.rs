@@ -2,18 +2,11 @@
 //! changing its existing text.
 
 use std::fs;
-use std::process::{Command, Output};
+use std::path::PathBuf;
 
-use tempfile::TempDir;
-
+use crate::case::Case;
 use crate::mentions::assert_mentions;
-use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{failures, has_full_coverage};
-
-const SYSTEMS: PythonFixture = PythonFixture {
-    directory: "explore",
-    imports: "import psycopg",
-};
 
 /// A minimal handwritten manifest. It has comments, mixes block and flow style, and omits
 /// everything that `init` can infer.
@@ -34,44 +27,12 @@ messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
 "#;
 
-struct System {
-    root: TempDir,
-    path: std::ffi::OsString,
+fn manifest(system: &Case) -> PathBuf {
+    system.project().join("rehearsal.yaml")
 }
 
-impl System {
-    /// Returns `None` if Python or its packages are unavailable.
-    fn new(fixture: &str) -> Option<Self> {
-        let path = SYSTEMS.path()?;
-        let root = TempDir::new().unwrap();
-        copy_dir(&SYSTEMS.source().join(fixture), &root.path().join("system"));
-        fs::copy(SYSTEMS.source().join("kit.py"), root.path().join("kit.py")).unwrap();
-        Some(Self { root, path })
-    }
-
-    fn manifest(&self) -> std::path::PathBuf {
-        self.root.path().join("system/rehearsal.yaml")
-    }
-
-    fn text(&self) -> String {
-        fs::read_to_string(self.manifest()).unwrap()
-    }
-
-    fn rehearse(&self, arguments: &[&str]) -> Output {
-        Command::new(env!("CARGO_BIN_EXE_rehearse"))
-            .args(arguments)
-            .current_dir(self.root.path().join("system"))
-            .env("PATH", &self.path)
-            .output()
-            .unwrap()
-    }
-
-    fn expect_exit(&self, code: i32, arguments: &[&str]) -> String {
-        let output = self.rehearse(arguments);
-        let printed = output_text(&output);
-        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {printed}");
-        printed
-    }
+fn read_manifest(system: &Case) -> String {
+    fs::read_to_string(manifest(system)).unwrap()
 }
 
 /// Returns whether `after` contains every line of `before`, in the same order.
@@ -82,15 +43,15 @@ fn contains_lines_in_order(after: &str, before: &str) -> bool {
 
 #[test]
 fn record_only_adds_missing_keys() {
-    let Some(system) = System::new("acknowledges-first") else {
+    let Some(system) = Case::copy("acknowledges-first") else {
         return;
     };
-    fs::write(system.manifest(), MINIMAL_MANIFEST).unwrap();
+    fs::write(manifest(&system), MINIMAL_MANIFEST).unwrap();
     let printed = system.expect_exit(0, &["init", "--dry-run"]);
     assert_mentions(&printed, &["--dry-run"]);
-    assert_eq!(system.text(), MINIMAL_MANIFEST);
+    assert_eq!(read_manifest(&system), MINIMAL_MANIFEST);
     system.expect_exit(0, &["init"]);
-    let written = system.text();
+    let written = read_manifest(&system);
     assert!(
         contains_lines_in_order(&written, MINIMAL_MANIFEST),
         "{written}"
@@ -106,25 +67,24 @@ fn record_only_adds_missing_keys() {
     let checked = system.expect_exit(0, &["check"]);
     assert!(!checked.contains("warning"), "{checked}");
     system.expect_exit(0, &["init"]);
-    assert_eq!(system.text(), written);
+    assert_eq!(read_manifest(&system), written);
     let explored = system.expect_exit(0, &["explore", "--fault", "kill"]);
     assert!(has_full_coverage(&explored), "{explored}");
     // The manifest was recorded from the fixed variant of the worker. With the same manifest,
     // `explore` must find the bug in the broken variant.
     let broken = written.replace("VARIANT: fixed", "VARIANT: broken");
-    fs::write(system.manifest(), broken).unwrap();
+    fs::write(manifest(&system), broken).unwrap();
     let found = system.expect_exit(1, &["explore", "--fault", "kill"]);
     let lost = ("lost".to_owned(), r#"after "DeleteMessage""#.to_owned());
-    let project = system.root.path().join("system");
-    assert_eq!(failures(&project), [lost], "{found}");
+    assert_eq!(failures(&system.project()), [lost], "{found}");
 }
 
 #[test]
 fn init_infers_routes() {
-    let Some(system) = System::new("calls-without-a-key") else {
+    let Some(system) = Case::copy("calls-without-a-key") else {
         return;
     };
-    fs::remove_file(system.manifest()).unwrap();
+    fs::remove_file(manifest(&system)).unwrap();
     let arguments = [
         "init",
         "--process",
@@ -139,7 +99,7 @@ fn init_infers_routes() {
         "VARIANT=broken",
     ];
     let printed = system.expect_exit(0, &arguments);
-    let text = system.text();
+    let text = read_manifest(&system);
     assert!(text.contains("on: POST /labels"), "{text}{printed}");
     for address in ["\"db:5432\"", "\"localhost:9324\"", "api.partner.example"] {
         assert!(text.contains(&format!("address: {address}")), "{text}");
@@ -150,5 +110,5 @@ fn init_infers_routes() {
     assert_mentions(&found, &["where:", "worker.py:"]);
     let rejected = system.expect_exit(2, &arguments);
     assert_mentions(&rejected, &["rehearsal.yaml", "--force"]);
-    assert_eq!(system.text(), text);
+    assert_eq!(read_manifest(&system), text);
 }

@@ -164,7 +164,7 @@ fn consumer_name_is_not_mistaken_for_group() {
 #[test]
 fn entry_id_resolves_to_queue_message() {
     let home = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let path = home.join("../cli/tests/redis/stream-group/rehearsal.yaml");
+    let path = home.join("../cases/redis-stream-group/rehearsal.yaml");
     let yaml = std::fs::read_to_string(&path).unwrap().replace(
         "{ stream: jobs, group: workers }",
         "{ stream: s, group: g }, second: { stream: s, group: h, consumed: false }",

@@ -1,0 +1,19 @@
+version: 1
+name: done-first
+dependencies:
+  database:
+    protocol: postgres
+    provide: embedded
+    queues:
+      orders:
+        table: jobs
+        waiting: state = 'new'
+        insert: "insert into jobs (body) values ($1::jsonb) returning id"
+prepare: [{ command: [python3, app.py, migrate], environment: { DATABASE_URL: "${database.url}" } }]
+processes:
+  worker:
+    command: [python3, app.py, work]
+    environment: { DATABASE_URL: "${database.url}" }
+    consumes: database/orders
+messages:
+  submit: { queue: database/orders, body: { id: "${message.key}" } }

@@ -1,0 +1,16 @@
+version: 1
+name: periodic-lock
+dependencies:
+  database: { protocol: postgres, provide: embedded }
+  queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
+  cache: { protocol: redis, provide: embedded }
+prepare: [{ command: [python3, app.py, migrate], environment: { DATABASE_URL: "${database.url}" } }]
+processes:
+  worker:
+    command: [python3, app.py, work]
+    environment: { DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", REDIS_URL: "${cache.url}" }
+    consumes: queue/orders
+messages:
+  submit: { queue: queue/orders, body: { id: "${message.key}" } }
+# A control run can read the state while the lock is held.
+explore: { ignore: [cache/housekeeping] }

@@ -1,0 +1,40 @@
+# yaml-language-server: $schema=../../../docs/manifest.schema.json
+version: 1
+name: conformance
+
+dependencies:
+  redis:
+    protocol: redis
+    provide: embedded
+    queues: { jobs: { list: jobs, processing: doing } }
+  service:
+    protocol: http
+    provide: stub
+    routes: [{ on: POST /charges, job: { body: $.job }, reply: { status: 201 } }]
+
+# The worker compares its proxy with a server that the test has started.
+network: { allow: ["localhost:DIRECT_REDIS_PORT"] }
+
+processes:
+  worker:
+    command: [python3, app.py]
+    consumes: redis/jobs
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", DIRECT_URL: "DIRECT_REDIS_URL" }
+    ready_within: 60s
+
+messages:
+  submit: { queue: redis/jobs, body: { job: "${message.key}" } }
+  correlate:
+    redis: [{ body: $.job }, { key: "result:{job}" }]
+    service: [{ body: $.job }]
+
+stages:
+  finished: { process: worker, after: { dependency: redis, command: SET, key: "result:{job}" } }
+
+totals:
+  completed: { observed: { add: [finished], distinct: true } }
+
+terminal:
+  completed: { stage: finished }
+
+limits: { step: 90s, scenario: 3m, idle: 30s, observe: 0s }
