@@ -3,15 +3,13 @@ name: batch-in-threads
 dependencies:
   database: { protocol: postgres, provide: embedded }
   redis: { protocol: redis, provide: embedded, queues: { jobs: { stream: jobs, group: workers } } }
-settings:
-  variant: { default: fixed }
 prepare:
   - { command: [python3, app.py, migrate], environment: { DATABASE_URL: "${database.url}" }, inputs: [app.py] }
 processes:
   worker:
     command: [python3, app.py]
     consumes: redis/jobs
-    environment: { DATABASE_URL: "${database.url}", REDIS_URL: "${redis.url}", VARIANT: "${setting.variant}" }
+    environment: { DATABASE_URL: "${database.url}", REDIS_URL: "${redis.url}", VARIANT: "${env.VARIANT}" }
     ready_within: 60s
 messages:
   submit: { queue: redis/jobs, body: { order: "${message.key}" } }

@@ -9,7 +9,7 @@ dependencies:
     address: 9092
     queues: { orders: { group: stock }, audit: { topic: orders, group: audit } }
 processes:
-  api: { command: [python3, api.py, fixed], listens: 8000 }
+  api: { command: [python3, api.py, "${env.VARIANT}"], listens: 8000 }
   worker: { command: [python3, worker.py], consumes: [broker/orders, broker/audit] }
 messages:
   submit: { process: api, request: POST /orders, body: { id: "${message.key}" } }

@@ -15,7 +15,7 @@ processes:
   worker:
     command: [node, app.js, worker]
     consumes: database
-    environment: { VARIANT: broken }
+    environment: { VARIANT: "${env.VARIANT}" }
     ready_within: 1m
 
 messages:
