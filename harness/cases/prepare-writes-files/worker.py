@@ -1,5 +1,6 @@
 import os, shutil, sys
 import redis
+from kit.lists import jobs
 
 if "prepare" in sys.argv:
     shutil.rmtree("stale")
@@ -13,8 +14,5 @@ assert os.listdir("stale") == [] and open("setting.txt").read() == "prepared"
 prices = open("prices.txt").read()
 assert prices.count("seeded") == 1 and os.environ["PRICE"] in prices, prices
 queue = redis.Redis()
-while True:
-    job = queue.lindex("busy", 0) or queue.brpoplpush("jobs", "busy", 1)
-    if job:
-        queue.sadd("done", job)
-        queue.lrem("busy", 1, job)
+for job in jobs(queue):
+    queue.sadd("done", job)

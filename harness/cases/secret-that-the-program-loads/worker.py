@@ -3,6 +3,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 import redis
+from kit.lists import jobs
 
 
 def load(path):
@@ -20,11 +21,8 @@ token = "CANARY" + "nested1"
 password = "CANARY" + " form/2"
 print(settings, flush=True)
 queue = redis.Redis()
-while True:
-    job = queue.lindex("busy", 0) or queue.brpoplpush("jobs", "busy", 1)
-    if job:
-        body = {"api_key": settings["MAIL_API_KEY"], "sender": settings["SENDER"], "text": job.decode()}
-        send(json.dumps(body), "application/json")
-        send(json.dumps({"a": [{"accessToken": token, "password": "pw1"}]}), "application/json")
-        send(urlencode({"user[password]": password}), "application/x-www-form-urlencoded")
-        queue.lrem("busy", 1, job)
+for job in jobs(queue):
+    body = {"api_key": settings["MAIL_API_KEY"], "sender": settings["SENDER"], "text": job.decode()}
+    send(json.dumps(body), "application/json")
+    send(json.dumps({"a": [{"accessToken": token, "password": "pw1"}]}), "application/json")
+    send(urlencode({"user[password]": password}), "application/x-www-form-urlencoded")

@@ -1,6 +1,7 @@
 """Appends to a spool outside the project. MODE says when, and whether the job depends on that."""
 import os
 import redis
+from kit.lists import jobs
 
 mode = os.environ["MODE"]
 queue = redis.Redis()
@@ -13,14 +14,11 @@ def spool():
 
 if mode == "in-recovery" and queue.llen("busy"):
     spool()
-while True:
-    job = queue.lindex("busy", 0) or queue.brpoplpush("jobs", "busy", 1)
-    if job:
-        try:
-            if mode != "in-recovery":
-                spool()
-        except OSError:
-            if mode == "needed":
-                raise
-        queue.incr("done") if mode == "ignored-beside-bug" else queue.sadd("done", job)
-        queue.lrem("busy", 1, job)
+for job in jobs(queue):
+    try:
+        if mode != "in-recovery":
+            spool()
+    except OSError:
+        if mode == "needed":
+            raise
+    queue.incr("done") if mode == "ignored-beside-bug" else queue.sadd("done", job)
