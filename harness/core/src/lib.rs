@@ -15,6 +15,7 @@ pub mod endpoint;
 pub mod env_file;
 pub mod escape;
 pub mod excerpt;
+pub mod footprint;
 pub mod ids;
 pub mod index;
 pub mod iter;

@@ -5,8 +5,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use rehearsal_core::call::ReplyKind;
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::{CallId, Incarnation};
 use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_core::sql::{Catalog, CatalogRow};
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{AnsweredCall, Reason, SurveyedCall};
 use rehearsal_manifest::Manifest;
@@ -79,10 +81,37 @@ pub(crate) fn normalized(name: &str) -> NormalizedCall {
         };
         (dependency, Signature::Statements(name.to_owned()))
     };
+    let facts = match (&signature, dependency) {
+        (Signature::Request { method, path }, _) if method == "GET" => {
+            Footprint::reading([path.clone()]).into()
+        }
+        (Signature::Request { path, .. }, _) => Footprint::writing([path.clone()]).into(),
+        (Signature::Commands(_), _) => {
+            Footprint::writing(name.split(' ').skip(1).map(str::to_owned)).into()
+        }
+        (_, "database") => catalog().examine(name),
+        _ => Footprint::default().into(),
+    };
     NormalizedCall {
         dependency: dependency.into(),
         signature,
+        facts,
     }
+}
+
+/// Returns a catalog with three ways to hide the table `a`, and some functions with unknown code.
+fn catalog() -> Catalog {
+    let hiding = [
+        ["view", "view_of_a", "", "", "select from a"],
+        ["insert", "copy", "feeds_a", "", "select add_to_a ()"],
+        ["routine", "add_to_a", "", "", "insert into a"],
+    ];
+    let unknown = ["courier_fetch", "courier_finish", "repair", "setup"];
+    let rows = hiding
+        .into_iter()
+        .chain(unknown.map(|name| ["routine", name, "", "", ""]));
+    rows.map(|row| CatalogRow::from(row.map(str::to_owned)))
+        .collect()
 }
 
 fn kind_of(name: &str) -> CallKind {

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use rehearsal_core::call::{PartitionUse, Payload};
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
 use rehearsal_core::redact::Redactor;
+use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::protocol::kafka::Api;
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
@@ -167,6 +169,11 @@ impl Correlate for KafkaRequest {
 
     fn normalize(&self, _: CallContext<'_>) -> Signature {
         self.signature()
+    }
+
+    /// A broker orders its calls itself, so none of them conflict.
+    fn examine(&self, _: &Signature, _: &Catalog) -> Facts {
+        Footprint::default().into()
     }
 
     fn polled_queues(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::protocol::s3::{S3, find_error};
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
@@ -137,6 +139,15 @@ impl Correlate for S3Request {
         Signature::Action {
             action: action.to_string(),
             queue: Some(bucket.clone()).filter(|bucket| !bucket.is_empty()),
+        }
+    }
+
+    fn examine(&self, _: &Signature, _: &Catalog) -> Facts {
+        let bucket = Some(self.operation.bucket.clone()).filter(|bucket| !bucket.is_empty());
+        if self.operation.is_write() {
+            Footprint::writing(bucket).into()
+        } else {
+            Footprint::reading(bucket).into()
         }
     }
 

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 use rehearsal_core::sql::{Found, Sql};
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{CaptureSource, Manifest, Pattern, Stage};
@@ -160,6 +162,15 @@ impl Correlate for SqlRequest {
 
     fn normalize(&self, _: CallContext<'_>) -> Signature {
         super::normalize::round_trip(self)
+    }
+
+    fn examine(&self, signature: &Signature, catalog: &Catalog) -> Facts {
+        let facts = catalog.examine(signature.sql().unwrap_or_default());
+        // The catalog describes only the database in the manifest.
+        if self.other_database.is_some() && !facts.footprint().is_empty() {
+            return Facts::new(Footprint::Unknown, facts.statements().to_vec());
+        }
+        facts
     }
 
     fn is_declared(&self) -> bool {

@@ -1,7 +1,9 @@
 //! Extracts IDs from AMQP calls and matches the calls against stages.
 
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
     CallContext, Correlate, IdCandidate, Item, Subject, subjects_from_ids,
@@ -96,6 +98,11 @@ impl Correlate for AmqpRequest {
             action: self.method.to_owned(),
             queue: self.queue().cloned(),
         }
+    }
+
+    /// A broker orders its calls itself, so none of them conflict.
+    fn examine(&self, _: &Signature, _: &Catalog) -> Facts {
+        Footprint::default().into()
     }
 
     fn polled_queues(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {

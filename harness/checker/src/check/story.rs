@@ -148,13 +148,13 @@ impl HistoryBuilder {
             connection: ConnectionId(1),
             caller: Caller::Process(process.clone()),
             dependency: "queue".into(),
-            normalized: Some(Shared::from(NormalizedCall {
-                dependency: "queue".into(),
-                signature: Signature::Action {
+            normalized: Some(Shared::from(NormalizedCall::new(
+                "queue".into(),
+                Signature::Action {
                     action: action.to_owned(),
                     queue: (!queue.is_empty()).then(|| queue.to_owned()),
                 },
-            })),
+            ))),
             summary: summary.into(),
             actions: summary
                 .split(' ')

@@ -14,11 +14,12 @@
 //! [`SignaturePattern`].
 
 pub mod commands;
+mod facts;
 pub mod path;
 mod pattern;
 pub mod statement;
 mod summary;
-mod tokenize;
+pub(crate) mod tokenize;
 
 use std::fmt;
 
@@ -28,6 +29,7 @@ use self::tokenize::tokens;
 use crate::ids::DependencyName;
 use crate::redact::redactor;
 
+pub use self::facts::{Columns, Facts, StatementFacts, Verb};
 pub use self::pattern::SignaturePattern;
 pub use self::summary::SqlDetail;
 
@@ -36,6 +38,9 @@ pub use self::summary::SqlDetail;
 pub struct NormalizedCall {
     pub dependency: DependencyName,
     pub signature: Signature,
+    /// Only the calls that an exploration collects have facts. They do not affect equality.
+    #[serde(default, skip_serializing_if = "Facts::is_missing")]
+    pub facts: Facts,
 }
 
 /// The operation that a call performs, without the data that differs between messages.
@@ -65,6 +70,15 @@ pub enum Signature {
 }
 
 impl NormalizedCall {
+    /// Creates a call without facts.
+    pub fn new(dependency: DependencyName, signature: Signature) -> Self {
+        Self {
+            dependency,
+            signature,
+            facts: Facts::default(),
+        }
+    }
+
     /// Returns whether the call only publishes to channels, which stores nothing. Celery does that
     /// every two seconds.
     pub fn is_broadcast(&self) -> bool {
@@ -105,6 +119,7 @@ impl NormalizedCall {
         let mut call = self.clone();
         if let Signature::Statements(sql) | Signature::Commit(sql) = &mut call.signature {
             *sql = statement::without_name_ids(sql);
+            call.facts.rename(&statement::without_name_ids);
         }
         call
     }
@@ -123,6 +138,8 @@ impl NormalizedCall {
         for text in texts {
             *text = redactor().stable(text).into_owned();
         }
+        call.facts
+            .rename(&|name| redactor().stable(name).into_owned());
         call
     }
 
@@ -130,7 +147,9 @@ impl NormalizedCall {
     pub fn covers(&self, call: &Self) -> bool {
         let is_general = matches!(&self.signature,
             Signature::Statements(sql) | Signature::Commit(sql) if sql.contains('$'));
-        self == call || is_general && *self == call.generalized()
+        self == call
+            || is_general
+                && *self == Self::new(call.dependency.clone(), call.signature.clone()).generalized()
     }
 
     /// Returns the names by which a user can refer to this call, shortest first. The last name is
@@ -152,6 +171,16 @@ impl NormalizedCall {
         names.push(self.to_string());
         names.dedup();
         names
+    }
+}
+
+impl Signature {
+    /// Returns the normalized statements of an SQL call.
+    pub fn sql(&self) -> Option<&str> {
+        match self {
+            Self::Statements(sql) | Self::Commit(sql) => Some(sql),
+            _ => None,
+        }
     }
 }
 

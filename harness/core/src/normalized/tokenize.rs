@@ -7,7 +7,7 @@ use crate::sql::{Lexer, Token};
 pub(super) const VALUE: &str = "?";
 
 /// Returns the tokens of a statement in lower case.
-pub(super) fn tokens(statement: &str) -> Vec<String> {
+pub(crate) fn tokens(statement: &str) -> Vec<String> {
     let mut tokens: Vec<String> = Vec::new();
     for (token, _) in Lexer::new(statement) {
         let token = match token {
@@ -34,7 +34,7 @@ pub(super) fn tokens(statement: &str) -> Vec<String> {
 }
 
 /// Converts a quoted identifier to a plain word without spaces or quotes.
-fn word(name: &str) -> String {
+pub(crate) fn word(name: &str) -> String {
     let word: String = name
         .chars()
         .flat_map(char::to_lowercase)

@@ -12,6 +12,7 @@ use rehearsal_clock::Time;
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::rows::{LoadError, Tables};
+use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::sample::Sample;
 use rehearsal_manifest::{Manifest, SubmitSample};
 use rehearsal_process::ProcessSpec;
@@ -464,6 +465,14 @@ impl Dependencies {
             advanced.map_err(|failure| query_error(dependency, failure))?;
         }
         Ok(())
+    }
+
+    pub(super) async fn catalog(
+        &self,
+        database: &DependencyName,
+    ) -> Result<Catalog, DependencyError> {
+        let catalog = self.database(database).catalog().await;
+        catalog.map_err(|failure| query_error(database, failure))
     }
 
     pub(super) async fn has_lock_waits(&self) -> Result<bool, DependencyError> {

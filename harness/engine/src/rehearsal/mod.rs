@@ -365,6 +365,7 @@ impl Rehearsal {
         }
         if plan.is_surveyed() {
             self.coordinator.calls().ignore_events();
+            self.read_catalogs().await?;
         }
         if plan.finds_children() {
             self.coordinator.call_survey().enable_child_tracking();
@@ -443,6 +444,22 @@ impl Rehearsal {
     /// Fails if a database does not answer.
     pub async fn advance_new_sequences(&self) -> Result<(), RehearsalError> {
         Ok(self.dependencies.advance_new_sequences().await?)
+    }
+
+    /// Reads the views and triggers of each database whose schema may have changed, as it does if a
+    /// process migrates at startup. The footprints of later calls include them.
+    ///
+    /// # Errors
+    /// Fails if a database does not answer.
+    pub async fn read_catalogs(&self) -> Result<(), RehearsalError> {
+        let survey = self.coordinator.call_survey();
+        for database in self.dependencies.databases() {
+            if survey.needs_catalog(database) {
+                let catalog = self.dependencies.catalog(database).await?;
+                survey.set_catalog(database.clone(), catalog);
+            }
+        }
+        Ok(())
     }
 
     /// Asks `process` to pass its partitions on to a peer. Returns whether it is in any group.

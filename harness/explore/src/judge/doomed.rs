@@ -6,8 +6,7 @@
 
 use rehearsal_checker::check::{Rule, Violation};
 use rehearsal_core::ids::CallId;
-use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
-use rehearsal_core::sql::may_write;
+use rehearsal_core::normalized::{NormalizedCall, Signature, StatementFacts, Verb};
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::AnsweredCall;
 
@@ -41,9 +40,9 @@ impl Writes {
                 .into_iter()
                 .filter(|answered| match &answered.call.normalized.signature {
                     // Inside a transaction, a statement is not durable yet.
-                    Signature::Statements(sql) => sql
-                        .split("; ")
-                        .any(|statement| may_write(statement) || calls_function(statement)),
+                    Signature::Statements(_) => statements(answered)
+                        .iter()
+                        .any(|statement| statement.may_write || statement.calls_function),
                     // A commit repeats the statements, including those from before the error.
                     Signature::Commit(_) => false,
                     _ => answered.is_durable,
@@ -60,13 +59,17 @@ impl Writes {
     pub(crate) fn of_job_before(calls: &[&AnsweredCall], error: CallId) -> Self {
         // A statement inside a transaction counts only if a later commit includes it.
         let is_committed = |answered: &&AnsweredCall| {
-            match &answered.call.normalized.signature {
-            Signature::Statements(sql) if answered.is_in_transaction => calls.iter().any(|later| {
+            let commits = calls.iter().filter(|later| {
                 later.call.id > answered.call.id
-                    && matches!(&later.call.normalized.signature, Signature::Commit(all) if sql.split("; ").any(|statement| all.contains(statement)))
-            }),
-            _ => true,
-        }
+                    && matches!(later.call.normalized.signature, Signature::Commit(_))
+            });
+            let mut committed = commits.flat_map(|commit| statements(commit));
+            !answered.is_in_transaction
+                || committed.any(|done| {
+                    statements(answered)
+                        .iter()
+                        .any(|own| own.digest == done.digest)
+                })
         };
         let earlier = calls
             .iter()
@@ -82,11 +85,12 @@ impl Writes {
 
     /// Returns the calls that may have written the record of `difference`.
     pub(crate) fn to(&self, difference: &Difference) -> Vec<&NormalizedCall> {
-        let may_write = |call: &&NormalizedCall| match &call.signature {
-            Signature::Statements(sql) if calls_function(sql) => {
+        let may_write = |call: &&NormalizedCall| {
+            if call.facts.calls_function() {
                 difference.store_kind == StoreKind::Table
+            } else {
+                may_name(call, difference)
             }
-            _ => may_name(call, difference),
         };
         self.0.iter().filter(may_write).collect()
     }
@@ -124,15 +128,16 @@ impl Writes {
     /// A status of 3 instead of 1 then shows another outcome, and not more work.
     fn clear_directions(&self, row: &mut Difference) {
         let [call] = self.to(row)[..] else { return };
-        let Signature::Statements(sql) = &call.signature else {
+        let statements = call.facts.statements();
+        let Some(first) = statements.first() else {
             return;
         };
-        if calls_function(sql) || sql.contains(['+', '-']) {
+        if call.facts.calls_function() || statements.iter().any(|it| it.has_arithmetic) {
             return;
         }
         for index in 0..row.changes.len() {
             let change = &row.changes[index];
-            let is_assigned = sql.starts_with("insert") || self.update(row, change);
+            let is_assigned = first.verb == Verb::Insert || self.update(row, change);
             if is_assigned && change.direction == Direction::TooMuch {
                 row.changes[index].direction = Direction::Unknown;
             }
@@ -142,11 +147,12 @@ impl Writes {
     /// Returns whether any statement may have given the column of `change` its value.
     pub(crate) fn may_set(&self, difference: &Difference, change: &Change) -> bool {
         let inserts = |call: &&NormalizedCall| {
-            let sql = call.to_string();
-            let head = sql.split(" values").next().unwrap_or_default();
-            // Without a list of columns, an insert sets them all.
-            calls_function(&sql)
-                || sql.contains("insert") && (!head.contains('(') || sql.contains(&change.path))
+            let mut inserts = call
+                .facts
+                .statements()
+                .iter()
+                .flat_map(|statement| &statement.inserted);
+            call.facts.calls_function() || inserts.any(|columns| columns.contains(&change.path))
         };
         self.update(difference, change) || self.to(difference).iter().any(inserts)
     }
@@ -155,8 +161,12 @@ impl Writes {
     pub(crate) fn update(&self, difference: &Difference, change: &Change) -> bool {
         self.0
             .iter()
-            .any(|call| updates(&call.signature, &difference.store, &change.path))
+            .any(|call| updates(call, &difference.store, &change.path))
     }
+}
+
+fn statements(answered: &AnsweredCall) -> &[StatementFacts] {
+    answered.call.normalized.facts.statements()
 }
 
 impl Doomed {

@@ -7,9 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_core::redact::redactor;
-use rehearsal_core::sql::updated_columns;
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::AnsweredCall;
 use serde::{Deserialize, Serialize};
@@ -104,10 +103,9 @@ impl Effects {
         }
         for ((table, name), column) in expected.columns() {
             // The final state does not show an update of a row that the same action has inserted.
-            let mut signatures = calls
+            let is_updated = calls
                 .iter()
-                .map(|answered| &answered.call.normalized.signature);
-            let is_updated = signatures.any(|call| updates(call, &table, &name));
+                .any(|answered| updates(&answered.call.normalized, &table, &name));
             let hash = Sha256::digest(format!("{:?}", column.values));
             let prefix = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
             let effect = Effect {
@@ -175,30 +173,24 @@ impl Effects {
 
 /// Counts the commits that have updated `column`.
 fn count_updates(calls: &[AnsweredCall], table: &str, column: &str) -> u32 {
-    let commits = calls
-        .iter()
-        .filter(|answered| match &answered.call.normalized.signature {
-            Signature::Statements(sql) | Signature::Commit(sql)
-                if answered.wrote && !answered.is_in_transaction =>
-            {
-                sql.split("; ").any(|statement| {
-                    updates(&Signature::Statements(statement.to_owned()), table, column)
-                })
-            }
-            _ => false,
-        });
+    let commits = calls.iter().filter(|answered| {
+        answered.wrote
+            && !answered.is_in_transaction
+            && has_update(&answered.call.normalized, table, column)
+    });
     u32::try_from(commits.count()).unwrap_or(u32::MAX)
 }
 
 /// Returns whether `call` has an `update` that assigns to `column`. `table` is named as in the state.
-pub(crate) fn updates(call: &Signature, table: &str, column: &str) -> bool {
-    let Signature::Statements(sql) = call else {
-        return false;
-    };
+pub(crate) fn updates(call: &NormalizedCall, table: &str, column: &str) -> bool {
+    !matches!(call.signature, Signature::Commit(_)) && has_update(call, table, column)
+}
+
+/// Like [`updates`], but also true for the commit of such a statement.
+fn has_update(call: &NormalizedCall, table: &str, column: &str) -> bool {
     let table = table.rsplit([':', '.']).next().unwrap_or_default();
-    updated_columns(sql, table)
-        .iter()
-        .any(|updated| updated == column)
+    let mut statements = call.facts.statements().iter();
+    statements.any(|statement| statement.updates(table, column))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Instant;
 use rehearsal_core::call::PartitionUse;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName};
-use rehearsal_core::normalized::{NormalizedCall, Signature, SqlDetail};
+use rehearsal_core::normalized::{NormalizedCall, Signature, SqlDetail, StatementFacts, Verb};
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::url::match_path;
 use rehearsal_engine::rehearsal::{AnsweredCall, Hit};
@@ -308,14 +308,21 @@ pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
                 && address.zip(segments).all(fits)
         }
         (StoreKind::Requests | StoreKind::Keys | StoreKind::Objects, _) => is_same_server,
-        (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
-            // The store's name can start with its database and schema.
-            let table = difference.store.rsplit([':', '.']).next();
-            let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
-            words.any(|word| table.is_some_and(|table| table.eq_ignore_ascii_case(word)))
-        }
+        (StoreKind::Table, _) => table_of(difference).is_some_and(|table| {
+            let statements = call.facts.statements().iter();
+            statements
+                .flat_map(StatementFacts::tables)
+                .any(|named| named == table)
+        }),
         _ => false,
     }
+}
+
+/// Returns the table of `difference` as the facts of a call name it.
+pub(crate) fn table_of(difference: &Difference) -> Option<String> {
+    // The store's name can start with its database and schema.
+    let table = difference.store.rsplit([':', '.']).next()?;
+    (difference.store_kind == StoreKind::Table).then(|| table.to_lowercase())
 }
 
 /// No reply shows the effect of an AMQP publish without confirms, which is the default of most clients.
@@ -492,16 +499,14 @@ impl Flow {
                 // key of the library is enough, because its queue has a key that the user has chosen.
                 is_script(call) || keys.peek().is_none() || keys.any(is_own)
             }
-            Signature::Statements(sql) | Signature::Commit(sql) => {
-                sql.split("; ").all(|statement| {
-                    let words: Vec<&str> = statement.split(' ').collect();
-                    // A function is called as in `select graphile_worker.add_job (?)`.
-                    statement.strip_prefix("select ").is_some_and(is_own)
-                        || words.windows(2).any(|pair| {
-                            matches!(pair[0], "from" | "into" | "update")
-                                && library.has_table(pair[1])
-                        })
-                })
+            Signature::Statements(_) | Signature::Commit(_) => {
+                let statements = call.facts.statements();
+                !statements.is_empty()
+                    && statements.iter().all(|statement| {
+                        // A function is called as in `select graphile_worker.add_job (?)`.
+                        statement.first_selected.as_deref().is_some_and(is_own)
+                            || statement.sources.iter().any(|name| library.has_table(name))
+                    })
             }
             _ => false,
         }
@@ -509,8 +514,12 @@ impl Flow {
 
     /// Returns whether `call` uses none of the application's state, in a system with a library.
     pub(crate) fn is_upkeep(&self, call: &NormalizedCall) -> bool {
-        let is_stateless =
-            call.is_preparation() || ["begin", "commit", "rollback"].contains(&&*call.to_string());
+        let is_control = match call.facts.statements() {
+            [] => matches!(call.signature, Signature::Commit(_)),
+            [only] => only.verb == Verb::Transaction,
+            _ => false,
+        };
+        let is_stateless = call.is_preparation() || is_control;
         self.uses_library(call) || is_stateless && !self.libraries.is_empty()
     }
 

@@ -31,7 +31,10 @@ fn serialize_masked<S: serde::Serializer>(
     call: &NormalizedCall,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    call.masked().serialize(serializer)
+    // A test's ID is a digest of this form, so it must not depend on the database's catalog.
+    NormalizedCall::new(call.dependency.clone(), call.signature.clone())
+        .masked()
+        .serialize(serializer)
 }
 
 /// The part of a rehearsal in which a crash point lies.
@@ -380,6 +383,16 @@ mod tests {
                 "{other}"
             );
         }
+    }
+
+    #[test]
+    fn id_does_not_depend_on_the_facts_of_the_call() {
+        let examined = test(FaultKind::Kill, INSERT);
+        let mut bare = examined.clone();
+        if let Site::Call(point) = &mut bare.site {
+            point.call.facts = rehearsal_core::normalized::Facts::default();
+        }
+        assert_eq!(bare.id(), examined.id());
     }
 
     #[test]

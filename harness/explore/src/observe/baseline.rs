@@ -10,8 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
-use rehearsal_core::sql::updated_columns;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
 use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::sql::SqlConfig;
@@ -746,27 +744,28 @@ fn claimed_columns<'a>(
     table: &str,
 ) -> BTreeSet<String> {
     let mut claims = BTreeSet::new();
-    let mut others = BTreeSet::new();
+    let mut updates = BTreeMap::new();
     for answered in calls {
-        if let Signature::Statements(sql) | Signature::Commit(sql) =
-            &answered.call.normalized.signature
-        {
-            let statements = if answered.received > 0 {
-                &mut claims
-            } else {
-                &mut others
-            };
-            statements.extend(sql.split("; "));
+        for statement in answered.call.normalized.facts.statements() {
+            claims.extend((answered.received > 0).then_some(statement.digest));
+            updates.extend(
+                statement
+                    .updated
+                    .get(table)
+                    .map(|columns| (statement.digest, columns)),
+            );
         }
     }
-    let columns = |statements: &BTreeSet<&str>| -> BTreeSet<String> {
-        statements
+    // An empty poll and a commit repeat the claim's statement without receiving anything.
+    let columns = |is_claim: bool| -> BTreeSet<String> {
+        let statements = updates
             .iter()
-            .flat_map(|sql| updated_columns(sql, table))
+            .filter(|(digest, _)| claims.contains(*digest) == is_claim);
+        statements
+            .flat_map(|(_, columns)| columns.iter().cloned())
             .collect()
     };
-    // An empty poll and a commit repeat the claim's statement without receiving anything.
-    &columns(&claims) - &columns(&(&others - &claims))
+    &columns(true) - &columns(false)
 }
 
 /// Returns the state in which worker libraries keep their own records. That is what their presets

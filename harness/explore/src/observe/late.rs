@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::RoleName;
-use rehearsal_core::normalized::Signature;
-use rehearsal_core::sql::may_write;
+use rehearsal_core::normalized::{Signature, Verb};
 use rehearsal_engine::rehearsal::AnsweredCall;
 use rehearsal_manifest::Manifest;
 
@@ -87,9 +86,10 @@ impl LateWork {
 fn is_effect(manifest: &Manifest, answered: &AnsweredCall) -> bool {
     let call = &answered.call.normalized;
     let adds_data = match &call.signature {
-        Signature::Statements(sql) | Signature::Commit(sql) => sql
-            .split("; ")
-            .any(|statement| may_write(statement) && !statement.starts_with("delete")),
+        Signature::Statements(_) | Signature::Commit(_) => {
+            let mut statements = call.facts.statements().iter();
+            statements.any(|statement| statement.may_write && statement.verb != Verb::Delete)
+        }
         // A worker library maintains its own keys.
         Signature::Commands(commands) => {
             manifest.dependencies[&call.dependency].preset.is_none()

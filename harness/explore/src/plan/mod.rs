@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{DependencyName, RoleName};
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Signature, Verb};
 use rehearsal_engine::rehearsal::Plan;
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Manifest, OPERATOR, Submit};
@@ -807,10 +807,11 @@ impl Planner<'_> {
         for step in trace.steps.iter().filter(applies) {
             // An error at any statement aborts the whole transaction, unless it has a savepoint.
             // The last statement is tested, because only its error can go unnoticed at the commit.
+            let mut statements = step.point.call.facts.statements().iter();
             let is_inside = may_merge
                 && step.is_in_transaction
                 && !step.is_durable
-                && !step.point.call.to_string().contains("savepoint");
+                && !statements.any(|statement| statement.verb == Verb::Savepoint);
             match groups.last_mut().filter(|_| is_open && is_inside) {
                 Some(group) if group[0].call.dependency == step.point.call.dependency => {
                     group.insert(0, &step.point);
@@ -850,9 +851,12 @@ impl Planner<'_> {
             }
             // The statement that records the failure is often the job's own `update`.
             FaultKind::PermanentError => {
+                let first = point.call.facts.statements().first();
+                let is_insert = matches!(point.call.signature, Signature::Statements(_))
+                    && first.is_some_and(|statement| statement.verb == Verb::Insert);
                 point.reply.is_none()
                     && protocol.permanent_error().is_some()
-                    && (protocol.is_service() || point.call.to_string().starts_with("insert"))
+                    && (protocol.is_service() || is_insert)
             }
             FaultKind::BadMessage | FaultKind::CancelConsumer => false,
             _ => point.reply.is_none(),

@@ -6,98 +6,49 @@
 
 use std::collections::BTreeSet;
 
-use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
-use rehearsal_core::sql::may_write;
+use rehearsal_core::footprint::Footprint;
+use rehearsal_core::normalized::{NormalizedCall, Signature, Verb};
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
 use crate::compare::{Difference, DifferenceKind, Direction, REPLIES};
 use crate::model::effects::updates;
-use crate::model::flow::{CallKind, Event, Flow, FlowCall};
+use crate::model::flow::{CallKind, Event, Flow, FlowCall, table_of};
 use crate::model::point::CrashPoint;
 use crate::model::trace::Trace;
 
-/// The state that a call uses in its dependency.
-struct Access {
-    /// The names of tables, keys or routes. `None` means that the call may use any.
-    names: Option<BTreeSet<String>>,
-    writes: bool,
+/// Returns the state that `call` uses, or `None` if it cannot conflict with any other call.
+fn footprint(call: &FlowCall) -> Option<&Footprint> {
+    let is_ordered = match call.kind {
+        // A queue orders these itself, and the order of such requests is not compared.
+        CallKind::Receive | CallKind::Take | CallKind::Request => true,
+        // In a database, the same call can hold the job's own writes.
+        CallKind::Acknowledge | CallKind::Enqueue => !is_sql(call),
+        _ => false,
+    };
+    let facts = &call.call.facts;
+    let uses_state = !facts.footprint().is_empty() || facts.calls_function();
+    (uses_state && !is_ordered).then(|| facts.footprint())
 }
 
-impl Access {
-    /// Returns `None` if the call cannot conflict with any other, as with a receive.
-    fn of(call: &FlowCall) -> Option<Self> {
-        let (names, writes) = match (&call.call.signature, call.kind) {
-            (
-                Signature::Action {
-                    action,
-                    queue: bucket,
-                },
-                kind,
-            ) if is_object_action(action) => (
-                Some(bucket.iter().cloned().collect()),
-                kind != CallKind::Read,
-            ),
-            // A queue orders these itself, and the order of such requests is not compared.
-            (_, CallKind::Receive | CallKind::Take | CallKind::Request)
-            | (Signature::Action { .. }, _)
-            | (Signature::Commands(_), CallKind::Acknowledge | CallKind::Enqueue) => return None,
-            (Signature::Statements(sql) | Signature::Commit(sql), _) => {
-                // A statement in an open transaction is not durable yet, but it is a write.
-                let mut statements = sql.split("; ").filter(|statement| !statement.is_empty());
-                if statements.clone().any(calls_function) {
-                    // The statement does not show which tables a function reads or writes.
-                    (None, true)
-                } else {
-                    (Some(tables(sql)), statements.any(may_write))
-                }
-            }
-            (Signature::Commands(commands), kind) => {
-                let keys = commands
-                    .iter()
-                    .flat_map(|command| command.split(' ').skip(1));
-                let is_script = commands.iter().any(|command| command.starts_with("EVAL"));
-                let keys = (!is_script).then(|| keys.map(str::to_owned).collect());
-                (keys, kind != CallKind::Read)
-            }
-            (Signature::Request { path, .. }, kind) => {
-                (Some([path.clone()].into()), kind != CallKind::Read)
-            }
-        };
-        let is_empty = names.as_ref().is_some_and(BTreeSet::is_empty);
-        (!is_empty).then_some(Self { names, writes })
-    }
-}
-
-fn is_object_action(action: &str) -> bool {
-    rehearsal_manifest::protocol::all()
-        .any(|protocol| protocol.has_objects() && protocol.actions().contains(&action))
-}
-
-/// Returns the tables that a normalized statement names. An extra word only causes an extra test.
-fn tables(sql: &str) -> BTreeSet<String> {
-    let words: Vec<&str> = sql
-        .split([' ', '(', ')', ';', ','])
-        .filter(|word| !word.is_empty())
-        .collect();
-    let pairs = words.windows(2);
-    let names =
-        pairs.filter(|pair| matches!(pair[0], "from" | "into" | "update" | "join" | "using"));
-    // `on conflict do update set` and `for update skip locked` name no table.
-    let names = names.filter(|pair| !matches!(pair[1], "set" | "skip" | "nowait" | "of"));
-    let unqualified = names.filter_map(|pair| pair[1].rsplit('.').next());
-    unqualified.map(str::to_owned).collect()
+fn is_sql(call: &FlowCall) -> bool {
+    !call.call.facts.statements().is_empty()
 }
 
 /// Returns whether the result can depend on the order of two calls.
 fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
-    let Some((first, second)) = Access::of(one).zip(Access::of(other)) else {
+    let Some((first, second)) = footprint(one).zip(footprint(other)) else {
         return false;
     };
-    let names = first.names.zip(second.names);
-    one.call.dependency == other.call.dependency
-        && (first.writes || second.writes)
-        && names.is_none_or(|(first, second)| !first.is_disjoint(&second))
+    // Outside of SQL, the reply shows whether a call that may write has done so.
+    let may_write = is_sql(one) || is_write(one) || is_write(other);
+    one.call.dependency == other.call.dependency && may_write && first.overlaps(second)
+}
+
+/// Returns whether `call` may use the record of `difference`, even through a view or a trigger.
+fn uses(call: &FlowCall, difference: &Difference) -> bool {
+    let has_table = |table: String| call.call.facts.footprint().contains(&table);
+    call.writes(difference) || is_sql(call) && table_of(difference).is_some_and(has_table)
 }
 
 /// Returns the call at `point`, and the calls that its actor makes before it.
@@ -173,9 +124,8 @@ pub(crate) fn keep_overwrites(differences: &mut Vec<Difference>, write: Option<&
             .all(|difference| difference.store != REPLIES)
     });
     differences.retain_mut(|row| {
-        row.changes.retain(|change| {
-            write.is_some_and(|call| updates(&call.signature, &row.store, &change.path))
-        });
+        row.changes
+            .retain(|change| write.is_some_and(|call| updates(call, &row.store, &change.path)));
         !row.changes.is_empty()
     });
 }
@@ -210,7 +160,7 @@ pub(crate) fn checked_writes<'c>(calls: &[&'c FlowCall]) -> Vec<&'c FlowCall> {
     let mut writes: Vec<&FlowCall> = Vec::new();
     for (index, call) in calls.iter().enumerate() {
         // Drivers call functions to set up each connection.
-        let names_state = Access::of(call).is_some_and(|access| access.names.is_some());
+        let names_state = footprint(call).is_some_and(|used| *used != Footprint::Unknown);
         let is_checked = calls[..index]
             .iter()
             .any(|read| is_read(read) && conflict(read, call));
@@ -278,7 +228,7 @@ pub(crate) fn is_proven(
 /// acknowledge its message.
 pub(crate) fn is_work(flow: &Flow, point: &CrashPoint) -> bool {
     let held = actor(flow, point).filter(|_| point.reply.is_none());
-    held.is_some_and(|(call, _)| Access::of(call).is_some() || call.kind == CallKind::Request)
+    held.is_some_and(|(call, _)| footprint(call).is_some() || call.kind == CallKind::Request)
 }
 
 /// Returns whether `point` is before a call of a job's own code, during which another job of the same process
@@ -301,7 +251,14 @@ pub(crate) fn may_share_memory(flow: &Flow, point: &CrashPoint) -> bool {
 /// even in a correct system.
 pub(crate) fn unstable_calls(trace: &Trace) -> BTreeSet<NormalizedCall> {
     let written = |point: &CrashPoint| match &point.call.signature {
-        Signature::Statements(sql) if sql.split("; ").any(may_write) => tables(sql),
+        Signature::Statements(_) => {
+            let statements = point.call.facts.statements().iter();
+            // A process can make sure that a table exists at any time.
+            let writes = statements.filter(|it| it.may_write && it.verb != Verb::Definition);
+            writes
+                .flat_map(|write| write.tables().map(str::to_owned))
+                .collect()
+        }
         Signature::Request { method, path } if method != "GET" => [path.clone()].into(),
         _ => BTreeSet::new(),
     };
@@ -322,11 +279,18 @@ pub(crate) fn unstable_calls(trace: &Trace) -> BTreeSet<NormalizedCall> {
 }
 
 pub(crate) fn is_write(call: &FlowCall) -> bool {
-    Access::of(call).is_some_and(|access| access.writes)
+    let mut statements = call.call.facts.statements().iter();
+    let writes = if is_sql(call) {
+        // A statement in an open transaction is not durable yet, but it is a write.
+        statements.any(|statement| statement.may_write || statement.calls_function)
+    } else {
+        call.kind != CallKind::Read
+    };
+    writes && footprint(call).is_some()
 }
 
 pub(crate) fn is_read(call: &FlowCall) -> bool {
-    Access::of(call).is_some_and(|access| !access.writes)
+    footprint(call).is_some() && !is_write(call)
 }
 
 /// Returns the last read that the actor makes before the call at `point`.
@@ -355,11 +319,11 @@ pub(crate) fn pattern<'f>(
     }
     if let Some(read) = copied_read(flow, point)
         && difference.kind == DifferenceKind::Changed
-        && held.writes(difference)
+        && uses(held, difference)
     {
         return Some((Shape::StaleArgument, read));
     }
-    let same_read = last(&|call| is_read(call) && call.writes(difference));
+    let same_read = last(&|call| is_read(call) && uses(call, difference));
     // The last read is often of a table that never changes, such as a price list.
     let outdated_read = || last(&|call| is_read(call) && conflict(call, held));
     let read = same_read
@@ -373,10 +337,10 @@ pub(crate) fn pattern<'f>(
         DifferenceKind::Missing if !flow.databases.contains(&held.call.dependency) => {
             Shape::CheckThenAct
         }
-        DifferenceKind::Changed if same_read.is_some() && held.writes(difference) => {
+        DifferenceKind::Changed if same_read.is_some() && uses(held, difference) => {
             Shape::LostUpdate
         }
-        DifferenceKind::Changed if held.writes(difference) => Shape::StaleOverwrite,
+        DifferenceKind::Changed if uses(held, difference) => Shape::StaleOverwrite,
         DifferenceKind::Duplicate | DifferenceKind::Unexpected => Shape::CheckThenAct,
         // Each actor has missed the other's write, so neither took the last step.
         DifferenceKind::Missing
@@ -386,7 +350,7 @@ pub(crate) fn pattern<'f>(
         }
         _ => return None,
     };
-    if shape == Shape::CheckThenAct && !(same_read.is_some() && held.writes(difference)) {
+    if shape == Shape::CheckThenAct && !(same_read.is_some() && uses(held, difference)) {
         // Without a write to come, only the held call can be the act, and a read is not one.
         let fallback = Some(read).filter(|_| !is_read(held));
         return Some((shape, first_open_check(flow, held, &earlier).or(fallback)?));
@@ -474,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn function_may_use_any_table() {
+    fn function_with_unknown_code_may_use_any_table() {
         assert_eq!(
             holds("select from a, update b", Some("select repair (?)")),
             "update b"
@@ -514,10 +478,20 @@ mod tests {
     }
 
     #[test]
-    fn finds_the_tables_of_a_statement() {
-        let sql =
-            "insert into app.a (x) select x from b join c on ? on conflict do update set x = ?";
-        assert_eq!(Vec::from_iter(tables(sql)), ["a", "b", "c"]);
+    fn a_view_or_a_trigger_does_not_hide_a_race() {
+        for (read, write) in [
+            ("select from view_of_a", "insert into a"),
+            ("select from a", "insert into feeds_a"),
+            ("select from a", "select add_to_a (?)"),
+        ] {
+            let calls = format!("{read}, {write}");
+            assert_eq!(holds(&calls, None), write);
+            let flow = flow(&calls);
+            let found = pattern(&flow, &point(write), &damaged(Unexpected, "a"));
+            assert_eq!(found, Some((Shape::CheckThenAct, &flow.calls[0])));
+        }
+        assert_eq!(holds("select from view_of_a, insert into b", None), "");
+        assert_eq!(holds("select gen_random_uuid (), insert into a", None), "");
     }
 
     #[test]

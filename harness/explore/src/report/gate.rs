@@ -315,7 +315,7 @@ impl AcceptedFindings {
         if key.kind == Mark::Duplicated || own.any(|effect| effect.address() == key.state) {
             return None;
         }
-        let calls = || flow.calls.iter().map(|call| &call.call.signature);
+        let calls = || flow.calls.iter().map(|call| &call.call);
         self.findings.iter().find(|entry| {
             let is_set_together =
                 entry

@@ -119,10 +119,20 @@ fn is_delivery_or_its_record(flow: &Flow, delivery: &FlowCall, target: &FlowCall
 fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> {
     let mut libraries = flow.libraries.iter();
     let library = libraries.find(|library| library.dependency == blamed.call.dependency)?;
-    let call = blamed.call.to_string();
-    let window = library.windows.iter().find(|window| {
-        window.shape == shape && window.after.iter().any(|text| call.contains(text))
-    })?;
+    // A preset names a command, an action, or a part of the name of a table or a function.
+    let names: Vec<String> = match blamed.call.facts.statements() {
+        [] => vec![blamed.call.to_string()],
+        statements => statements
+            .iter()
+            .flat_map(|it| it.sources.iter().chain(&it.first_selected))
+            .cloned()
+            .collect(),
+    };
+    let is_named = |text: &String| names.iter().any(|name| name.contains(text));
+    let window = library
+        .windows
+        .iter()
+        .find(|window| window.shape == shape && window.after.iter().any(is_named))?;
     Some(Owner::Library {
         name: library.name.clone(),
         behavior: window.behavior.clone(),
@@ -301,7 +311,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .closing
             .filter(|closing| self.rest.first() == Some(closing))?;
         let commits_rows =
-            matches!(&commit.call.signature, Signature::Commit(sql) if sql.contains("insert "));
+            matches!(commit.call.signature, Signature::Commit(_)) && commit.call.facts.inserts();
         let is_request = self.flow.servers.contains(&enqueue.process);
         (enqueue.kind == CallKind::Enqueue && is_request && commits_rows).then_some(enqueue)
     }
@@ -430,7 +440,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             // A status such as `sending` is neither the first nor the last value of its column.
             CallKind::Write => own.any(|difference| {
                 // A new row that the very next write completes guards no work.
-                let is_insert = opening.call.to_string().contains("insert ");
+                let is_insert = opening.call.facts.inserts();
                 let completions = usize::from(is_insert);
                 // After the job has marked its work in another way, a new row is only a log.
                 let is_log = is_insert && self.has_earlier_write();
@@ -1003,6 +1013,7 @@ mod tests {
     #[test]
     fn only_a_request_enqueues_too_early_before_its_commit() {
         let mut calls = flow("send, insert b");
+        calls.calls[1].call = crate::for_tests::normalized("insert b");
         calls.calls[1].call.signature = Signature::Commit("insert b".to_owned());
         let repeated = || failed(after(Kill, "send"), &[(Duplicate, "a")]);
         assert_eq!(

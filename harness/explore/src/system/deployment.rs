@@ -449,6 +449,7 @@ impl Deployment {
     /// Prepares a started deployment for its workload. Waits for the work of `messages.setup`.
     pub(crate) async fn set_up(&self) -> Result<(), RehearsalError> {
         self.rehearsal.advance_new_sequences().await?;
+        self.rehearsal.read_catalogs().await?;
         if self.manifest().messages.setup.is_some() {
             self.rehearsal.client().set_up().await?;
             self.disturb();

@@ -6,37 +6,37 @@ use proptest::prelude::*;
 use rehearsal_core::normalized::{NormalizedCall, Signature, path, statement};
 
 fn statement(sql: &str) -> NormalizedCall {
-    NormalizedCall {
-        dependency: "database".into(),
-        signature: Signature::Statements(statement::normalize(sql)),
-    }
+    NormalizedCall::new(
+        "database".into(),
+        Signature::Statements(statement::normalize(sql)),
+    )
 }
 
 fn request(method: &str, path: &str) -> NormalizedCall {
-    NormalizedCall {
-        dependency: "partner".into(),
-        signature: Signature::Request {
+    NormalizedCall::new(
+        "partner".into(),
+        Signature::Request {
             method: method.to_owned(),
             path: path::without_ids(path, []),
         },
-    }
+    )
 }
 
 fn action(action: &str, queue: Option<&str>) -> NormalizedCall {
-    NormalizedCall {
-        dependency: "queue".into(),
-        signature: Signature::Action {
+    NormalizedCall::new(
+        "queue".into(),
+        Signature::Action {
             action: action.to_owned(),
             queue: queue.map(str::to_owned),
         },
-    }
+    )
 }
 
 fn commit(sql: &str) -> NormalizedCall {
-    NormalizedCall {
-        dependency: "database".into(),
-        signature: Signature::Commit(statement::normalize(sql)),
-    }
+    NormalizedCall::new(
+        "database".into(),
+        Signature::Commit(statement::normalize(sql)),
+    )
 }
 
 fn is_match(pattern: &str, normalized: &NormalizedCall) -> bool {

@@ -60,10 +60,7 @@ mod tests {
     fn corrected(written: &str, observed: &[Signature]) -> Option<String> {
         let calls: Vec<NormalizedCall> = observed
             .iter()
-            .map(|request| NormalizedCall {
-                dependency: "any".into(),
-                signature: request.clone(),
-            })
+            .map(|request| NormalizedCall::new("any".into(), request.clone()))
             .collect();
         let calls: Vec<&NormalizedCall> = calls.iter().collect();
         let corrected = CallPattern::parse(written).unwrap().correct_typo(&calls);

@@ -1,9 +1,10 @@
-//! Lists the objects of a database, to compare or to copy them.
+//! Lists the objects of a database, to compare or to copy them, or to compute footprints.
 
 use std::fmt::Write as _;
 
-use rehearsal_core::sql::MySqlDialect;
+use rehearsal_core::sql::{Catalog, CatalogRow, MySqlDialect};
 
+use super::state::SYSTEM_DATABASES;
 use crate::client::{Client, QueryError, quote_name, texts};
 use crate::response::Outcome;
 
@@ -15,6 +16,25 @@ const OBJECTS_SQL: &str = "\
     select lower(routine_type), routine_name, '' from information_schema.routines where routine_schema = ?; \
     select 'view', table_name, '' from information_schema.tables where table_schema = ? and table_type = 'VIEW'; \
     select 'trigger', trigger_name, '' from information_schema.triggers where event_object_schema = ? order by action_order";
+
+/// Selects the fields of a [`CatalogRow`] for each object in the databases that match `{scope}`. MySQL
+/// has no rules, and a statement cannot name a partition without its table.
+const HIDING_OBJECTS_SQL: &str = "\
+    select 'view', table_name, '', '', view_definition from information_schema.views where table_schema {scope}; \
+    select 'routine', routine_name, '', '', if(routine_body = 'SQL', routine_definition, '') \
+        from information_schema.routines where routine_schema {scope}; \
+    select lower(event_manipulation), trigger_name, event_object_table, '', action_statement \
+        from information_schema.triggers where event_object_schema {scope}; \
+    select 'delete', '', referenced_table_name, '', \
+        concat(if(delete_rule = 'CASCADE', 'delete from `', 'update `'), table_name, '`') \
+        from information_schema.referential_constraints \
+        where constraint_schema {scope} and delete_rule not in ('RESTRICT', 'NO ACTION'); \
+    select 'update', '', k.referenced_table_name, k.referenced_column_name, \
+        concat('update `', k.table_name, '` set `', k.column_name, '` = null') \
+        from information_schema.referential_constraints r join information_schema.key_column_usage k \
+        on k.table_schema = r.constraint_schema and k.constraint_name = r.constraint_name \
+        where r.constraint_schema {scope} and k.table_schema {scope} \
+        and k.referenced_table_name is not null and update_rule not in ('RESTRICT', 'NO ACTION')";
 
 pub(super) struct Object {
     /// The word that follows `SHOW CREATE`.
@@ -75,6 +95,27 @@ pub(super) async fn list(client: &mut Client, database: &str) -> Result<Vec<Obje
         object.definition = definition_in(outcome);
     }
     Ok(objects)
+}
+
+/// Returns the query for [`to_catalog`]. With `has_own_server`, the system's other databases count too.
+pub(super) fn catalog_query(database: &str, has_own_server: bool) -> String {
+    let scope = if has_own_server {
+        format!("not in ('{}')", SYSTEM_DATABASES.join("', '"))
+    } else {
+        MySqlDialect::bind("= ?", database)
+    };
+    HIDING_OBJECTS_SQL.replace("{scope}", &scope)
+}
+
+pub(super) fn to_catalog(outcomes: &[Outcome]) -> Catalog {
+    let rows = outcomes.iter().flat_map(texts);
+    let rows = rows.filter_map(|row| <[String; 5]>::try_from(row).ok());
+    rows.map(CatalogRow::from)
+        .map(|row| CatalogRow {
+            code: MySqlDialect::default().standardize(row.code.as_bytes()),
+            ..row
+        })
+        .collect()
 }
 
 /// Returns the statement in a result of `show create`. Its column depends on the kind of object.

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::rows::{LoadError, Shift, Tables};
-use rehearsal_core::sql::MySqlDialect;
+use rehearsal_core::sql::{Catalog, MySqlDialect};
 use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_proxy::dependency::{
@@ -123,6 +123,20 @@ pub(super) async fn run_query(pool: &Pool, query: String) -> Result<Outcome, Que
     })
 }
 
+/// Like [`run_query`], for several statements.
+async fn run_queries(pool: &Pool, queries: &str) -> Result<Vec<Outcome>, QueryFailure> {
+    let asking = async {
+        let mut client = pool.take().await?;
+        let outcomes = client.query(queries).await?;
+        pool.give_back(client);
+        Ok(outcomes)
+    };
+    asking.await.map_err(|error: QueryError| QueryFailure {
+        query: queries.to_owned(),
+        reason: error.to_string(),
+    })
+}
+
 async fn snapshot(pool: &Pool, name: &str, has_own_server: bool) -> Result<Snapshot, QueryError> {
     let mut attempts = 1..MAX_ATTEMPTS;
     loop {
@@ -231,18 +245,18 @@ impl SqlDatabase for Database {
         })
     }
 
+    fn catalog(&self) -> BoxFuture<'_, Result<Catalog, QueryFailure>> {
+        Box::pin(async {
+            let queries = catalog::catalog_query(&self.name, self.has_own_server);
+            Ok(catalog::to_catalog(
+                &run_queries(&self.pool, &queries).await?,
+            ))
+        })
+    }
+
     fn has_lock_waits(&self) -> BoxFuture<'_, Result<bool, QueryFailure>> {
         Box::pin(async {
-            let asking = async {
-                let mut client = self.pool.take().await?;
-                let outcomes = client.query(LOCK_WAITS_SQL).await?;
-                self.pool.give_back(client);
-                Ok(outcomes)
-            };
-            let outcomes = asking.await.map_err(|error: QueryError| QueryFailure {
-                query: LOCK_WAITS_SQL.to_owned(),
-                reason: error.to_string(),
-            })?;
+            let outcomes = run_queries(&self.pool, LOCK_WAITS_SQL).await?;
             let [sessions, row_waits] = &outcomes[..] else {
                 return Ok(false);
             };

@@ -13,7 +13,8 @@ use super::catalog;
 use crate::client::{Client, QueryError, quote_name, texts, to_json};
 use crate::response::{Outcome, text_row};
 
-const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+pub(super) const SYSTEM_DATABASES: [&str; 4] =
+    ["information_schema", "mysql", "performance_schema", "sys"];
 
 #[derive(Default)]
 pub(super) struct Snapshot {

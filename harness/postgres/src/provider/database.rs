@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::rows::{LoadError, Shift, Tables};
+use rehearsal_core::sql::{Catalog, CatalogRow};
 use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_process::Logs;
@@ -51,6 +52,8 @@ with sequences as (
     from sequences where room / abs(step) >= 100 and {condition}
 )
 select name::oid::text, setval(name, (last + step * ceil(distance / abs(step)))::int8) from moves";
+
+const CATALOG_SQL: &str = include_str!("catalog.sql");
 
 pub(super) struct Database {
     template: TemplateDatabase,
@@ -315,6 +318,18 @@ impl SqlDatabase for Database {
                 .rebase()
                 .await
                 .map_err(|error| LoadError::Failed(describe_error(&error)))
+        })
+    }
+
+    fn catalog(&self) -> BoxFuture<'_, Result<Catalog, QueryFailure>> {
+        Box::pin(async {
+            let rows = sqlx::query_as(CATALOG_SQL).fetch_all(&self.pool).await;
+            let rows: Vec<(_, _, _, _, _)> = rows.map_err(|error| QueryFailure {
+                query: CATALOG_SQL.to_owned(),
+                reason: describe_error(&error),
+            })?;
+            let cells = rows.into_iter().map(<[String; 5]>::from);
+            Ok(cells.map(CatalogRow::from).collect())
         })
     }
 

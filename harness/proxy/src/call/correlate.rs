@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 
 use super::{ConfirmedEffect, IdCandidate, Item, Reply, Subject};
@@ -84,6 +86,13 @@ pub trait Correlate {
     /// Returns the request in normalized form, without IDs and other values that differ between
     /// messages.
     fn normalize(&self, context: CallContext<'_>) -> Signature;
+
+    /// Returns the footprint of the request, and its SQL statements. `signature` is the result of
+    /// [`Self::normalize`]. The catalog is empty unless the dependency is a database. By default, the
+    /// footprint is unknown.
+    fn examine(&self, _signature: &Signature, _: &Catalog) -> Facts {
+        Footprint::Unknown.into()
+    }
 
     /// Returns the queues that the request polls. Each entry holds the queue's name on the server
     /// and the number of messages requested.

@@ -109,13 +109,12 @@ impl Call {
     /// Returns the call without its message-specific values. Calls made by the same line of code
     /// normalize to the same value.
     pub fn normalize(&self, manifest: &Manifest, queues: QueueNames<'_>) -> NormalizedCall {
-        NormalizedCall {
-            dependency: self.dependency.clone(),
-            signature: self
-                .request
+        NormalizedCall::new(
+            self.dependency.clone(),
+            self.request
                 .inner()
                 .normalize(self.context(manifest, queues)),
-        }
+        )
     }
 
     /// Returns the changes to queues that the reply confirms.

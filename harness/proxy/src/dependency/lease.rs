@@ -11,6 +11,7 @@ use rehearsal_clock::Obstacle;
 use rehearsal_core::ids::Caller;
 use rehearsal_core::ids::{CallId, DependencyName};
 use rehearsal_core::rows::{LoadError, Shift, Tables};
+use rehearsal_core::sql::Catalog;
 use rehearsal_core::state::Store;
 
 use super::runtime::ProtocolRuntime;
@@ -299,6 +300,9 @@ pub trait SqlDatabase: Send + Sync {
     /// changes since this call.
     fn load<'a>(&'a self, tables: &'a Tables, shift: Shift)
     -> BoxFuture<'a, Result<(), LoadError>>;
+
+    /// Reads the views, triggers and other objects that can hide a table from a statement.
+    fn catalog(&self) -> BoxFuture<'_, Result<Catalog, QueryFailure>>;
 
     /// Returns whether a session of this database waits for a lock that another one holds.
     fn has_lock_waits(&self) -> BoxFuture<'_, Result<bool, QueryFailure>>;

@@ -1,7 +1,9 @@
 //! Correlates HTTP requests with messages by the IDs in their bodies, headers and paths.
 
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{
@@ -104,6 +106,17 @@ impl Correlate for HttpRequest {
             path: context
                 .manifest
                 .normalize_path(context.dependency, &self.path),
+        }
+    }
+
+    fn examine(&self, signature: &Signature, _: &Catalog) -> Facts {
+        let Signature::Request { method, path } = signature else {
+            return Footprint::Unknown.into();
+        };
+        if rehearsal_manifest::protocol::http::is_read_only(method) {
+            Footprint::reading([path.clone()]).into()
+        } else {
+            Footprint::writing([path.clone()]).into()
         }
     }
 }

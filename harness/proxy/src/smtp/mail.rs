@@ -4,8 +4,10 @@ use bytes::Bytes;
 #[cfg(feature = "smtp")]
 use mail_parser::{MessageParser, MessagePart, MimeHeaders as _};
 use rehearsal_core::call::Payload;
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 #[cfg(feature = "smtp")]
 use rehearsal_core::state::digest;
 use rehearsal_core::timestamps::mask_timestamps;
@@ -173,6 +175,11 @@ impl Correlate for Mail {
             action: MAIL.to_owned(),
             queue: None,
         }
+    }
+
+    /// No call can read a mail, and the order of mails is not compared.
+    fn examine(&self, _: &Signature, _: &Catalog) -> Facts {
+        Footprint::default().into()
     }
 
     fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {

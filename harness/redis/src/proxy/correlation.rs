@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::lookup;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_manifest::protocol::redis::RedisConfig;
@@ -136,6 +137,10 @@ impl Correlate for RedisRequest {
 
     fn normalize(&self, _: CallContext<'_>) -> Signature {
         Signature::Commands(super::normalize::normalized_commands(self))
+    }
+
+    fn examine(&self, _: &Signature, _: &Catalog) -> Facts {
+        super::normalize::footprint(self).into()
     }
 
     fn polled_queues(

@@ -1,6 +1,7 @@
 //! Normalizes commands by replacing the IDs in their keys with `{}`. For example,
 //! `HSET job:7 state new` becomes `HSET job:{}`.
 
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::normalized::commands::normalize;
 
 use super::RedisRequest;
@@ -14,6 +15,28 @@ pub(super) fn normalized_commands(request: &RedisRequest) -> Vec<String> {
     let mut commands: Vec<String> = commands.collect();
     commands.dedup();
     commands
+}
+
+/// Returns the keys of a request. A transaction that has any write counts as a write of all its keys.
+pub(super) fn footprint(request: &RedisRequest) -> Footprint {
+    let commands = normalized_commands(request);
+    // A script can use keys that it does not declare.
+    if commands.iter().any(|command| command.starts_with("EVAL")) {
+        return Footprint::Unknown;
+    }
+    let keys = commands
+        .iter()
+        .flat_map(|command| command.split(' ').skip(1));
+    let keys = keys.map(str::to_owned);
+    if request
+        .commands
+        .iter()
+        .all(|command| command.is_read() && !command.is_script())
+    {
+        Footprint::reading(keys)
+    } else {
+        Footprint::writing(keys)
+    }
 }
 
 #[cfg(test)]
@@ -55,6 +78,21 @@ mod tests {
             &parse_commands("LPUSH jobs; DEL job:1"),
             &normalized_commands
         ));
+    }
+
+    #[test]
+    fn footprint_has_the_keys_unless_a_script_hides_them() {
+        let of = |words: &[&[u8]]| {
+            footprint(&RedisRequest {
+                commands: vec![Command::new(words)],
+                transaction: false,
+            })
+        };
+        let key = || ["job:{}".to_owned()];
+        assert_eq!(of(&[b"GET", b"job:7"]), Footprint::reading(key()));
+        assert_eq!(of(&[b"SET", b"job:7", b"x"]), Footprint::writing(key()));
+        assert_eq!(of(&[b"EVALSHA", b"ab", b"0"]), Footprint::Unknown);
+        assert!(of(&[b"PING"]).is_empty());
     }
 
     #[test]

@@ -3,8 +3,10 @@
 //! A call can involve several messages. Each batch entry and each received message is correlated
 //! separately, as its own [`Subject`].
 
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Facts, Signature};
+use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::{CaptureSource, CorrelationRule, Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
     CallContext, ConfirmedEffect, Correlate, IdCandidate, Subject, subjects_from_ids,
@@ -106,6 +108,11 @@ impl Correlate for SqsRequest {
             action: self.action.clone(),
             queue: self.queue.as_ref().map(in_manifest),
         }
+    }
+
+    /// A broker orders its calls itself, so none of them conflict.
+    fn examine(&self, _: &Signature, _: &Catalog) -> Facts {
+        Footprint::default().into()
     }
 
     fn confirmed_effects(

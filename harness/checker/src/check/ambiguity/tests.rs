@@ -243,10 +243,10 @@ fn shipped_after(statement: &str) -> HistoryBuilder {
     }) = events.last_mut()
     {
         *dependency = "database".into();
-        *normalized = Some(Shared::from(NormalizedCall {
-            dependency: "database".into(),
-            signature: Signature::Statements(statement.to_owned()),
-        }));
+        *normalized = Some(Shared::from(NormalizedCall::new(
+            "database".into(),
+            Signature::Statements(statement.to_owned()),
+        )));
     }
     let history = HistoryBuilder::from_events(events).with_last_call_id(called.last_call().0);
     let received = history.accepted("M1").sent("M1", "copy");

@@ -67,10 +67,10 @@ fn stores_long_content_by_hash() {
 }
 
 fn call(number: u64, statement: &str, values: &str) -> (Event, Payload) {
-    let normalized = NormalizedCall {
-        dependency: "database".into(),
-        signature: Signature::Statements(statement.to_lowercase()),
-    };
+    let normalized = NormalizedCall::new(
+        "database".into(),
+        Signature::Statements(statement.to_lowercase()),
+    );
     let call = Event::Called {
         call: CallId(number),
         connection: ConnectionId(1),

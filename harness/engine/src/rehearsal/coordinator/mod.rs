@@ -17,6 +17,7 @@
 mod call_recorder;
 mod child_kill;
 mod delivery_order;
+mod examiner;
 mod fault_effects;
 mod fault_log;
 mod fault_schedule;

@@ -14,6 +14,7 @@ use rehearsal_core::call::PartitionUse;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, FaultId, Incarnation};
 use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::sql::Catalog;
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::call::{Announcement, ConfirmedEffect, Conflict, ProtocolResponse};
@@ -21,6 +22,7 @@ use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::intercept::{Call, Reply};
 use rustc_hash::FxBuildHasher;
 
+use super::examiner::Examiner;
 use super::fault_log::FaultLog;
 use super::shared::Shared;
 use crate::fault::Point;
@@ -32,6 +34,7 @@ pub(crate) struct Survey {
     log: FaultLog,
     /// `None` until the survey is started.
     entries: Arc<Mutex<Option<Entries>>>,
+    examiner: Arc<Mutex<Examiner>>,
 }
 
 #[derive(Clone, Default)]
@@ -56,6 +59,7 @@ impl Survey {
             shared: Arc::clone(shared),
             log: FaultLog::new(shared),
             entries: Arc::default(),
+            examiner: Arc::default(),
         }
     }
 
@@ -67,6 +71,16 @@ impl Survey {
     /// Starts collecting calls, and sets [`AnsweredCall::is_from_child`] for each.
     pub(crate) fn enable_child_tracking(&self) {
         self.entries().get_or_insert_default().origins = Some(BTreeMap::new());
+    }
+
+    /// See [`Examiner::needs_catalog`].
+    pub(crate) fn needs_catalog(&self, database: &DependencyName) -> bool {
+        self.examiner().needs_catalog(database)
+    }
+
+    /// Sets the catalog from which the footprints of later calls are computed.
+    pub(crate) fn set_catalog(&self, database: DependencyName, catalog: Catalog) {
+        self.examiner().set_catalog(database, catalog);
     }
 
     /// Returns whether the survey needs to know if `call` comes from a child process.
@@ -154,7 +168,7 @@ impl Survey {
             let surveyed = SurveyedCall {
                 id: call.id,
                 incarnation,
-                normalized: Arc::new(normalized.clone()),
+                normalized: self.examiner().examine(call, normalized),
                 values: value_digests(call),
                 takes_permanent_lock: call.request.inner().takes_permanent_lock(),
                 began: self.shared.time().now(),
@@ -320,6 +334,10 @@ impl Survey {
             };
             self.log.record_unconfirmed(fault, reason);
         }
+    }
+
+    fn examiner(&self) -> MutexGuard<'_, Examiner> {
+        self.examiner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn entries(&self) -> MutexGuard<'_, Option<Entries>> {

@@ -118,10 +118,7 @@ mod tests {
 
     /// Records a call and returns whether it counts as work.
     fn is_work(tracker: &mut WorkTracker, sql: &str, has_id: bool) -> bool {
-        let call = NormalizedCall {
-            dependency: "database".into(),
-            signature: Signature::Statements(sql.to_owned()),
-        };
+        let call = NormalizedCall::new("database".into(), Signature::Statements(sql.to_owned()));
         let latest =
             |tracker: &WorkTracker| tracker.latest_work(&packer(1)).map_or(0, |work| work.seq);
         let seq = latest(tracker) + 1;
