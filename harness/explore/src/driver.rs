@@ -217,8 +217,11 @@ fn make_plan(behavior: &Behavior, tester: &Tester) -> Result<TestPlan, ExploreEr
     }
     let mut plan = TestPlan::new(scope, tester.traces(), flows.clone(), coverage);
     plan.add_startup_races(scope, &baseline.startup);
+    // The planners of the other faults give their own reasons.
+    plan.explain_untested(&request.fault_kinds, |_| Gap::NoConflict);
     if request.takes_shortcuts() && !request.each_call {
         selection::reduce(&mut plan);
+        plan.explain_untested(&request.fault_kinds, Gap::LeftOut);
     }
     if plan.tests.is_empty() {
         return Err(ExploreError::NoPoints(plan.coverage.gaps));

@@ -76,6 +76,10 @@ pub enum Gap {
     NotRepeatable(FaultKind),
     /// The fault applies to none of the calls that were made.
     NotApplicable(FaultKind),
+    /// No race was planned, because no calls conflict in a way that a hold could expose.
+    NoConflict,
+    /// All tests of the fault were among those that rarely show anything.
+    LeftOut(FaultKind),
     /// The fault cannot be injected into any call of the process.
     Impossible {
         fault: FaultKind,
@@ -102,6 +106,19 @@ pub enum Obstacle {
 }
 
 impl Gap {
+    /// Returns the fault whose missing tests this gap explains.
+    pub(crate) fn fault(&self) -> Option<FaultKind> {
+        match self {
+            Self::NotRepeatable(fault)
+            | Self::NotApplicable(fault)
+            | Self::LeftOut(fault)
+            | Self::Impossible { fault, .. } => Some(*fault),
+            Self::NoConflict => Some(FaultKind::Race),
+            Self::NoRestart { .. } => Some(FaultKind::Restart),
+            _ => None,
+        }
+    }
+
     fn label(&self) -> &'static str {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
@@ -166,6 +183,13 @@ impl fmt::Display for Gap {
                 f,
                 "`{fault}`: it applies to none of the calls that were made"
             ),
+            Self::NoConflict => f.write_str(
+                "`race`: no request or job makes two calls that conflict with those of another",
+            ),
+            Self::LeftOut(fault) => write!(
+                f,
+                "`{fault}`: it applies only to calls that are left out; `--thorough` tests them"
+            ),
             Self::Impossible {
                 fault,
                 process,
@@ -200,9 +224,12 @@ impl Coverage {
     /// Returns whether every requested fault that applies to the system could be tried, and every
     /// process had an effect.
     pub fn is_complete(&self) -> bool {
-        self.gaps
-            .iter()
-            .all(|gap| matches!(gap, Gap::NotApplicable(_)))
+        self.gaps.iter().all(|gap| {
+            matches!(
+                gap,
+                Gap::NotApplicable(_) | Gap::NoConflict | Gap::LeftOut(_)
+            )
+        })
     }
 
     /// Adds a gap for each write that has not gone to a test's own files, unless it is known.

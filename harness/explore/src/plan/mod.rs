@@ -191,6 +191,17 @@ impl TestPlan {
         }
     }
 
+    /// Adds `gap` for each of the `faults` that has no test, unless another gap gives the reason.
+    pub(crate) fn explain_untested(&mut self, faults: &[FaultKind], gap: fn(FaultKind) -> Gap) {
+        let gaps = &mut self.coverage.gaps;
+        for &fault in faults {
+            let is_tested = self.tests.iter().any(|test| test.fault == fault);
+            if !is_tested && gaps.iter().all(|gap| gap.fault() != Some(fault)) {
+                gaps.push(gap(fault));
+            }
+        }
+    }
+
     /// Returns the flow of the kind of message that `test` submits.
     pub(crate) fn flow_of(&self, test: &TestCase) -> &Flow {
         let flow = self.flows.iter().find(|flow| flow.kind == test.kind);
@@ -555,7 +566,7 @@ impl Planner<'_> {
     }
 
     /// Returns the tests in which an actor of `flow` is held while each kind of message runs. If no
-    /// calls conflict, there is nothing to test, and that is not a gap.
+    /// calls conflict, there is nothing to test.
     fn races(
         &self,
         traces: &Traces,
@@ -958,6 +969,18 @@ mod tests {
             all_messages: trace(calls),
             has_files: false,
         }
+    }
+
+    #[test]
+    fn a_fault_without_tests_gets_one_reason() {
+        let mut plan = TestPlan::default();
+        plan.tests.push(test(FaultKind::Kill, "INSERT"));
+        plan.coverage.gaps.push(Gap::NotApplicable(FaultKind::Hang));
+        let faults = [FaultKind::Kill, FaultKind::Hang, FaultKind::Race];
+        plan.explain_untested(&faults, |_| Gap::NoConflict);
+        plan.explain_untested(&faults, Gap::LeftOut);
+        assert_eq!(plan.coverage.gaps[1..], [Gap::NoConflict]);
+        assert!(plan.coverage.is_complete());
     }
 
     fn plan_with(
