@@ -1,0 +1,10 @@
+#!/usr/bin/env python3
+import os
+import sys
+
+from django.core.management import execute_from_command_line
+
+if __name__ == "__main__":
+    module = "tests.settings" if sys.argv[1:2] == ["test"] else "boxoffice.settings"
+    os.environ.setdefault("DJANGO_SETTINGS_MODULE", module)
+    execute_from_command_line()
