@@ -1,15 +1,12 @@
-//! Measures SQS proxy overhead when receiving one message: `cargo bench --bench proxy_sqs`.
+//! Receives one SQS message.
 
-#[path = "round_trip/http.rs"]
-mod http;
-mod round_trip;
-
-use round_trip::Routes;
+use crate::http;
+use crate::routes::Routes;
 
 const RECEIVE: &str = r#"{"QueueUrl":"http://127.0.0.1:9324/000000000000/jobs","WaitTimeSeconds":20,"MaxNumberOfMessages":1,"MessageSystemAttributeNames":["ApproximateReceiveCount"]}"#;
 const RECEIVED: &str = r#"{"Messages":[{"MessageId":"5fea7756-0ea4-451a-a703-a558b933e274","ReceiptHandle":"MbZj6wDWli+JvwwJaBV+3dcjk2YW2vA3+STFFljTM8tJJg6HRG6PYSasuWXPJB+CwLj1FjgXUv1uSj1gUPAWV66FU","MD5OfBody":"be4c2ffd8ec7a9abd2e1e5f2a3cfb2c5","Body":"{\"job_id\":\"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10\",\"attempt\":1}","Attributes":{"ApproximateReceiveCount":"1"}}]}"#;
 
-fn main() {
+pub(crate) fn measure() {
     let request = format!(
         "POST / HTTP/1.1\r\nhost: queue\r\ncontent-type: application/x-amz-json-1.0\r\n\
          x-amz-target: AmazonSQS.ReceiveMessage\r\n\

@@ -1,14 +1,11 @@
-//! Measures Redis proxy overhead on a command: `cargo bench --bench proxy_redis`.
+//! Sends one Redis command.
 
-mod round_trip;
-#[path = "round_trip/scripted.rs"]
-mod scripted;
-
-use round_trip::Routes;
+use crate::routes::Routes;
+use crate::scripted;
 
 const COMMAND: &[u8] = b"*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$46\r\n{\"job\":\"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10\"}\r\n";
 
-fn main() {
+pub(crate) fn measure() {
     let script = scripted::Script {
         handshake: b"",
         handshake_reply: b"",

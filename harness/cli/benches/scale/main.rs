@@ -17,11 +17,11 @@
 )]
 
 mod baseline;
-#[path = "round_trip/http.rs"]
-#[expect(dead_code, reason = "shared with other benchmarks")]
+#[path = "../proxy/http.rs"]
+#[expect(dead_code, reason = "shared with the `proxy` benchmark")]
 mod http;
-#[path = "round_trip/proxies.rs"]
-#[expect(dead_code, reason = "shared with other benchmarks")]
+#[path = "../proxy/proxies.rs"]
+#[expect(dead_code, reason = "shared with the `proxy` benchmark")]
 mod proxies;
 
 use std::path::{Path, PathBuf};

@@ -7,23 +7,19 @@
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
-mod proxies;
-
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use tokio::runtime::Runtime;
 
-use self::proxies::Toxiproxy;
-
-/// Use the same allocator as the `rehearse` binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::proxies::{self, Toxiproxy};
 
 /// The number of rounds. The routes take turns in each round, so that background load affects all
 /// of them equally.
 const ROUNDS: usize = 20;
+/// The number of round trips per connection in each round.
+const ROUND_TRIPS: usize = 500;
 
 /// The routes to one server.
 pub(crate) struct Routes {
@@ -31,8 +27,6 @@ pub(crate) struct Routes {
     relay: SocketAddr,
     toxiproxy: Option<Toxiproxy>,
     proxy: Proxy,
-    /// The number of round trips per connection in each round.
-    round_trips: usize,
     /// The async runtime that the proxies run on. This field is last so that it is dropped after
     /// the proxies.
     _runtime: Runtime,
@@ -54,21 +48,11 @@ impl Routes {
             relay: runtime.block_on(proxies::start_relay(server)),
             toxiproxy,
             proxy: proxy.expect("failed to open the proxy"),
-            round_trips: 500,
             _runtime: runtime,
         }
     }
 
-    /// Sets the number of round trips per round. Use a lower number if each request is slow.
-    #[allow(dead_code, reason = "most benchmarks use the default")]
-    pub(crate) fn with_round_trips(self, round_trips: usize) -> Self {
-        Self {
-            round_trips,
-            ..self
-        }
-    }
-
-    pub(crate) fn all(&self) -> Vec<(&'static str, SocketAddr)> {
+    fn all(&self) -> Vec<(&'static str, SocketAddr)> {
         let mut all = vec![("direct", self.direct), ("relay", self.relay)];
         all.extend(
             self.toxiproxy
@@ -91,7 +75,6 @@ impl Routes {
         for connections in [1, 16] {
             let route = |(name, address)| Route {
                 name,
-                round_trips: self.round_trips,
                 clients: (0..connections).map(|_| connect(address)).collect(),
                 times: Vec::new(),
                 elapsed: Duration::ZERO,
@@ -110,7 +93,6 @@ impl Routes {
 
 struct Route<C> {
     name: &'static str,
-    round_trips: usize,
     clients: Vec<C>,
     times: Vec<Duration>,
     elapsed: Duration,
@@ -127,8 +109,7 @@ impl<C: FnMut() + Send> Route<C> {
         let start = Instant::now();
         std::thread::scope(|scope| {
             let clients = self.clients.iter_mut();
-            let count = self.round_trips;
-            let spawn = |client| scope.spawn(move || time_round_trips(client, count));
+            let spawn = |client| scope.spawn(move || time_round_trips(client));
             let threads: Vec<_> = clients.map(spawn).collect();
             for thread in threads {
                 self.times
@@ -149,11 +130,11 @@ impl<C: FnMut() + Send> Route<C> {
     }
 }
 
-fn time_round_trips(round_trip: &mut impl FnMut(), count: usize) -> Vec<Duration> {
+fn time_round_trips(round_trip: &mut impl FnMut()) -> Vec<Duration> {
     let time_one = |_| {
         let start = Instant::now();
         round_trip();
         start.elapsed()
     };
-    (0..count).map(time_one).collect()
+    (0..ROUND_TRIPS).map(time_one).collect()
 }

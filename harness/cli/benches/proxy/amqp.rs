@@ -1,11 +1,7 @@
-//! Measures AMQP proxy overhead when publishing a message and waiting for the broker to confirm it:
-//! `cargo bench --bench proxy_amqp`.
+//! Publishes a message and waits for the broker to confirm it.
 
-mod round_trip;
-#[path = "round_trip/scripted.rs"]
-mod scripted;
-
-use round_trip::Routes;
+use crate::routes::Routes;
+use crate::scripted;
 
 const BODY: &[u8; 46] = br#"{"job":"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10"}"#;
 
@@ -20,7 +16,7 @@ fn method(class: u8, method: u8, fields: &[u8]) -> Vec<u8> {
     frame(1, &[&[0, class, 0, method], fields])
 }
 
-fn main() {
+pub(crate) fn measure() {
     // The client sends the protocol header, then `channel.open` and `confirm.select`.
     let handshake = [
         b"AMQP\0\0\x09\x01".to_vec(),
