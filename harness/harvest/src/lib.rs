@@ -11,7 +11,7 @@ mod store;
 mod test_run;
 
 pub use error::HarvestError;
-pub use requests::{Recorded, record_requests};
+pub use requests::{Recorded, RecordingOptions, record_requests};
 pub use selection::{Candidate, describe_partial_failures, select, summarize};
 pub use store::Store;
 pub use test_run::{TestRun, run_tests};

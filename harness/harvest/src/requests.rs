@@ -63,19 +63,31 @@ pub(crate) fn entry_point(manifest: &Manifest) -> Option<&RoleName> {
         .or(likeliest.map(|(role, _)| role))
 }
 
-/// Starts a deployment that keeps its logs in `directory`, and records until the `interrupt`.
-/// With a `port` of 0, any free one is used.
+/// Where to record requests.
+pub struct RecordingOptions<'a> {
+    pub info: &'a RehearsalInfo,
+    /// The directory for the logs of the deployment.
+    pub directory: PathBuf,
+    /// The port to listen on. With 0, any free one is used.
+    pub port: u16,
+}
+
+/// Starts a deployment, and records until the `interrupt`.
 ///
 /// # Errors
 /// If the deployment does not start, or its state cannot be read.
 pub async fn record_requests(
     environment: &Arc<Environment>,
-    (info, directory): (&RehearsalInfo, PathBuf),
-    port: u16,
+    options: RecordingOptions<'_>,
     store: &mut Store,
     interrupt: &Interrupt,
     report: &mut dyn FnMut(Recorded<'_>),
 ) -> Result<(), HarvestError> {
+    let RecordingOptions {
+        info,
+        directory,
+        port,
+    } = options;
     let role = entry_point(environment.manifest()).ok_or(HarvestError::NoServer)?;
     let cannot_listen = |reason| HarvestError::Listen { port, reason };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))

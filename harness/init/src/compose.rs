@@ -93,6 +93,15 @@ pub(super) fn find_default() -> Option<Vec<PathBuf>> {
     Some(files)
 }
 
+/// A Compose file that has been loaded.
+#[derive(Clone, Copy)]
+struct ComposeFile<'a> {
+    path: &'a Path,
+    /// The directory to which the paths in the file are relative.
+    directory: &'a Path,
+    content: &'a Value,
+}
+
 impl Compose {
     /// Reads and merges `files`. Variables come from `env`, and from `.env` next to the first file.
     pub(super) fn read(files: &[PathBuf], env: &Variables) -> Result<Self, InitError> {
@@ -141,7 +150,16 @@ impl Compose {
         }
         for (name, _) in file["services"].as_object().into_iter().flatten() {
             let mut service = self.services.get(name).cloned().unwrap_or_default();
-            self.resolve(&mut service, (path, directory, &file), name, depth)?;
+            self.resolve(
+                &mut service,
+                ComposeFile {
+                    path,
+                    directory,
+                    content: &file,
+                },
+                name,
+                depth,
+            )?;
             self.services.insert(name.clone(), service);
         }
         Ok(())
@@ -179,15 +197,20 @@ impl Compose {
     fn resolve(
         &mut self,
         service: &mut Service,
-        (path, directory, file): (&Path, &Path, &Value),
+        file: ComposeFile<'_>,
         name: &str,
         depth: usize,
     ) -> Result<(), InitError> {
+        let ComposeFile {
+            path,
+            directory,
+            content,
+        } = file;
         let error = |reason: &str| {
             let message = format!("{}: services.{name}: {reason}", path.display());
             InitError::new(message, FIX_HELP)
         };
-        let keys = &file["services"][name];
+        let keys = &content["services"][name];
         if !keys.is_object() {
             return Err(error("expected a service with keys such as `image`"));
         }
@@ -199,15 +222,14 @@ impl Compose {
             let base = base.ok_or_else(|| error("`extends` needs a `service`"))?;
             if let Some(other) = extends["file"].as_str() {
                 let other = directory.join(other);
-                let file = self.load(&other, depth + 1)?;
-                self.resolve(
-                    service,
-                    (&other, directory_of(&other), &file),
-                    base,
-                    depth + 1,
-                )?;
+                let file = ComposeFile {
+                    path: &other,
+                    directory: directory_of(&other),
+                    content: &self.load(&other, depth + 1)?,
+                };
+                self.resolve(service, file, base, depth + 1)?;
             } else {
-                self.resolve(service, (path, directory, file), base, depth + 1)?;
+                self.resolve(service, file, base, depth + 1)?;
             }
         }
         for (key, words) in [

@@ -51,7 +51,7 @@ impl Client {
             let flags = CapabilityFlags::CLIENT_MULTI_STATEMENTS
                 | CapabilityFlags::CLIENT_MULTI_RESULTS
                 | CapabilityFlags::CLIENT_TRANSACTIONS;
-            match &*log_in(&mut socket, challenge, login, (flags, UTF8), None).await? {
+            match &*log_in(&mut socket, challenge, login, flags, UTF8, None).await? {
                 error @ [ERROR, ..] => Err(QueryError::Server(packet::read_error(error))),
                 _ => Ok(Self(socket)),
             }

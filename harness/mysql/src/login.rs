@@ -104,7 +104,8 @@ pub(crate) async fn log_in(
     server: &mut BufferedSocket,
     mut challenge: Challenge,
     login: &Login,
-    (session_flags, collation): (Flags, u8),
+    session_flags: Flags,
+    collation: u8,
     proxy: Option<&ProxyContext>,
 ) -> io::Result<Vec<u8>> {
     let secure = proxy.filter(|proxy| proxy.tls.remote.is_some());

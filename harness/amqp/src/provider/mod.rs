@@ -156,11 +156,19 @@ impl Provider for AmqpProvider {
             let name = format!("{VHOST_PREFIX}{}-{}", request.tag, context.name);
             (self.management(context, request.server), name)
         });
-        let endpoint = (request.server.address(), lease_credentials);
-        Box::pin(async {
+        let address = request.server.address();
+        Box::pin(async move {
             let queues = self.queues.clone();
             let time = context.time.clone();
-            let opened = Broker::open(context.name.as_str(), endpoint, vhost, queues, time).await;
+            let opened = Broker::open(
+                context.name.as_str(),
+                address,
+                lease_credentials,
+                vhost,
+                queues,
+                time,
+            )
+            .await;
             Ok(Box::new(opened.map_err(|error| context.error(error))?) as _)
         })
     }

@@ -1008,12 +1008,14 @@ impl AmqpConnection {
             return None;
         };
         let channel = self.channels.get_mut(&command.channel)?;
-        let from = (source.queue.as_str(), key.as_str());
         let message = command.message.as_ref()?;
-        let receipt = self
-            .view
-            .queues()
-            .deliver(from, message, *redelivered, &self.disconnector);
+        let receipt = self.view.queues().deliver(
+            &source.queue,
+            key,
+            message,
+            *redelivered,
+            &self.disconnector,
+        );
         if !source.no_ack {
             channel.unacknowledged.insert(*tag, receipt.clone());
         }

@@ -62,7 +62,8 @@ impl Broker {
     /// creates a new virtual host. Otherwise the default virtual host is used.
     pub(crate) async fn open(
         dependency: &str,
-        (address, credentials): (SocketAddr, AmqpCredentials),
+        address: SocketAddr,
+        credentials: AmqpCredentials,
         shared: Option<(Management, String)>,
         queues: IndexMap<String, AmqpQueue>,
         time: Time,

@@ -303,7 +303,8 @@ impl QueueTracker {
     /// delivery's receipt if the queue is in the manifest. `key` is the routing key.
     pub(super) fn deliver(
         &mut self,
-        (queue, key): (&str, &str),
+        queue: &str,
+        key: &str,
         message: &Arc<AmqpMessage>,
         redelivered: bool,
         disconnector: &Disconnector,

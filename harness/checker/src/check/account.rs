@@ -63,6 +63,15 @@ pub(super) enum WriteOutcome {
     Deduplicated,
 }
 
+/// A call that has reached a stage.
+#[derive(Clone, Copy)]
+pub(super) struct StageCall {
+    pub(super) seq: u64,
+    pub(super) call: CallId,
+    /// Whether the call only repeated an idempotent write, so that the job does not finish again.
+    pub(super) repeats: bool,
+}
+
 impl Account {
     /// Returns the zero-based generation that contains the entry `seq`.
     pub(crate) fn generation_at(&self, seq: u64) -> usize {
@@ -158,13 +167,11 @@ impl Account {
         }
     }
 
-    /// Records that a call reached a terminal state. `repeats` means that the call only repeated an
-    /// idempotent write that had already finished the job, so the job does not finish again.
+    /// Records that a call reached a terminal state.
     pub(super) fn record_terminal(
         &mut self,
-        (seq, call): (u64, CallId),
+        StageCall { seq, call, repeats }: StageCall,
         terminal: &str,
-        repeats: bool,
     ) {
         if !repeats {
             self.terminals.reserve_exact(1);

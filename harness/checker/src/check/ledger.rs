@@ -19,6 +19,7 @@ use rehearsal_manifest::{CorrelationRule, Manifest};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use self::subscribers::Subscribers;
+use super::account::StageCall;
 use super::account::{QueueEvent, WriteOutcome};
 use super::id_map::{ById, IdMap};
 use super::{Account, Deletion, Evidence, SubscriberAccount, read_counter};
@@ -182,7 +183,16 @@ impl Ledger {
                 message: Some(message),
                 repeats,
                 ..
-            } => self.on_stage(manifest, (seq, *call), (stage, *repeats), message),
+            } => self.on_stage(
+                manifest,
+                StageCall {
+                    seq,
+                    call: *call,
+                    repeats: *repeats,
+                },
+                stage,
+                message,
+            ),
             _ => self.apply_queue_event(manifest, entry),
         }
     }
@@ -248,21 +258,21 @@ impl Ledger {
     fn on_stage(
         &mut self,
         manifest: &Manifest,
-        (seq, call): (u64, CallId),
-        (stage, repeats): (&StageName, bool),
+        reached: StageCall,
+        stage: &StageName,
         message: &MessageName,
     ) {
         let mut terminals = manifest.terminal.iter().rev();
         let terminal_name = terminals.find(|(_, terminal)| terminal.stage == *stage);
         let account = self.account_mut(message);
         if manifest.replay.as_ref() == Some(stage) {
-            account.generations.push(seq);
+            account.generations.push(reached.seq);
         }
         if manifest.parked.contains(stage) && !account.is_parked() {
-            account.parked_at = Some(seq);
+            account.parked_at = Some(reached.seq);
         }
         if let Some((terminal_name, _)) = terminal_name {
-            account.record_terminal((seq, call), terminal_name, repeats);
+            account.record_terminal(reached, terminal_name);
         }
     }
 

@@ -99,6 +99,13 @@ struct OpenSpan {
     messages: Vec<usize>,
 }
 
+/// What a span shows.
+struct Label<'a> {
+    kind: SpanKind,
+    text: String,
+    messages: &'a [MessageName],
+}
+
 /// Identifies an open span, so that a later event can end it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
@@ -211,8 +218,11 @@ impl SpanBuilder<'_, '_> {
         key: Key,
         lane: usize,
         entry: &Entry,
-        (kind, text): (SpanKind, String),
-        messages: &[MessageName],
+        Label {
+            kind,
+            text,
+            messages,
+        }: Label<'_>,
     ) {
         let messages = self.positions_of(messages);
         self.end(&key, entry);
@@ -247,7 +257,16 @@ impl SpanBuilder<'_, '_> {
                     .index_of(LaneKind::Process, &incarnation.to_string());
                 let text = format!("{incarnation} is running (pid {pid})");
                 let key = Key::Running(incarnation.clone());
-                self.begin(key, lane, entry, (SpanKind::Running, text), &[]);
+                self.begin(
+                    key,
+                    lane,
+                    entry,
+                    Label {
+                        kind: SpanKind::Running,
+                        text,
+                        messages: &[],
+                    },
+                );
             }
             Event::Exited { incarnation, .. } => {
                 self.end(&Key::Suspended(incarnation.clone()), entry);
@@ -272,7 +291,16 @@ impl SpanBuilder<'_, '_> {
                         .index_of(LaneKind::Process, &incarnation.to_string());
                     let text = format!("{incarnation} is suspended");
                     let key = Key::Suspended(incarnation.clone());
-                    self.begin(key, lane, entry, (SpanKind::Suspended, text), &[]);
+                    self.begin(
+                        key,
+                        lane,
+                        entry,
+                        Label {
+                            kind: SpanKind::Suspended,
+                            text,
+                            messages: &[],
+                        },
+                    );
                 }
                 "SIGCONT" => self.end(&Key::Suspended(incarnation.clone()), entry),
                 _ => {}
@@ -350,7 +378,16 @@ impl SpanBuilder<'_, '_> {
         let text = format!("waiting in {name}");
         let key = Key::Waiting(message_id.clone());
         let messages = message.map(std::slice::from_ref).unwrap_or_default();
-        self.begin(key, lane, entry, (SpanKind::Waiting, text), messages);
+        self.begin(
+            key,
+            lane,
+            entry,
+            Label {
+                kind: SpanKind::Waiting,
+                text,
+                messages,
+            },
+        );
     }
 
     fn on_fault_event(&mut self, entry: &Entry) {
@@ -377,14 +414,32 @@ impl SpanBuilder<'_, '_> {
                 if let Some((dependency, text)) = self.outages.get(fault).cloned() {
                     let lane = dependency_lane(self.evidence, self.lanes, &dependency);
                     let key = Key::Outage(*fault);
-                    self.begin(key, lane, entry, (SpanKind::Outage, text), &[]);
+                    self.begin(
+                        key,
+                        lane,
+                        entry,
+                        Label {
+                            kind: SpanKind::Outage,
+                            text,
+                            messages: &[],
+                        },
+                    );
                 } else if let Some(caller) = call.and_then(|call| self.callers.get(&call)?.as_ref())
                 {
                     let lane = self.lanes.index_of(LaneKind::Process, &caller.to_string());
                     let text = "call held by a fault".to_owned();
                     let key = Key::Held(call.unwrap_or(CallId(0)));
                     let messages = message.as_slice();
-                    self.begin(key, lane, entry, (SpanKind::Held, text), messages);
+                    self.begin(
+                        key,
+                        lane,
+                        entry,
+                        Label {
+                            kind: SpanKind::Held,
+                            text,
+                            messages,
+                        },
+                    );
                 }
             }
             Event::Injected { call, .. }
@@ -394,7 +449,16 @@ impl SpanBuilder<'_, '_> {
             Event::Consumption { mode, .. } => {
                 let lane = self.lanes.index_of(LaneKind::Harness, "harness");
                 let text = format!("consumption mode is {mode}");
-                self.begin(Key::Mode, lane, entry, (SpanKind::Mode, text), &[]);
+                self.begin(
+                    Key::Mode,
+                    lane,
+                    entry,
+                    Label {
+                        kind: SpanKind::Mode,
+                        text,
+                        messages: &[],
+                    },
+                );
             }
             _ => {}
         }

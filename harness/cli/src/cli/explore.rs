@@ -117,9 +117,19 @@ pub(super) fn explore(
     let suite = Arc::new(suite);
     let rerun = Rerun::Command([scope.to_args(), system.to_args()].concat());
     let printer = ProgressPrinter::new(suite.manifest(), sql, &rerun, gate.accepted.as_ref());
-    let output = (printer, is_live.then_some(stream), sql);
-    let is_gated = gate.accepted.is_some();
-    let exploration = match run_tests(&suite, &info, &request, &done, is_gated, output, console) {
+    let output = ProgressOutput {
+        printer,
+        live: is_live.then_some(stream),
+        sql,
+    };
+    let prepared = PreparedRun {
+        suite: &suite,
+        info: &info,
+        request: &request,
+        done: &done,
+        is_gated: gate.accepted.is_some(),
+    };
+    let exploration = match run_tests(prepared, output, console) {
         Ok(exploration) => exploration,
         // The exploration ended without results. Still write the reports, with the error in them.
         Err(error) => {
@@ -197,17 +207,44 @@ fn start(
     Ok(done.unwrap_or_default())
 }
 
-/// Starts the shared servers, runs the exploration and prints its progress. `live` is the stream for
-/// the live line, if there is to be one.
-fn run_tests(
-    suite: &Arc<Suite>,
-    info: &Arc<RunInfo>,
-    request: &Request,
-    done: &Outcomes,
+/// An exploration that is ready to run.
+#[derive(Clone, Copy)]
+struct PreparedRun<'a> {
+    suite: &'a Arc<Suite>,
+    info: &'a Arc<RunInfo>,
+    request: &'a Request,
+    /// The results of an earlier run that is resumed.
+    done: &'a Outcomes,
+    /// Whether the findings are compared with accepted ones.
     is_gated: bool,
-    (mut printer, live, sql): (ProgressPrinter<'_>, Option<Stream>, SqlDetail),
+}
+
+/// How to show the progress of an exploration.
+struct ProgressOutput<'a> {
+    printer: ProgressPrinter<'a>,
+    /// The stream for the live line, if there is to be one.
+    live: Option<Stream>,
+    sql: SqlDetail,
+}
+
+/// Starts the shared servers, runs the exploration and prints its progress.
+fn run_tests(
+    prepared: PreparedRun<'_>,
+    output: ProgressOutput<'_>,
     console: &mut Console,
 ) -> Result<Exploration, CommandError> {
+    let PreparedRun {
+        suite,
+        info,
+        request,
+        done,
+        is_gated,
+    } = prepared;
+    let ProgressOutput {
+        mut printer,
+        live,
+        sql,
+    } = output;
     let interrupt = console.interrupt.clone();
     let exploration = with_environment(suite, info, console, move |environment, console| {
         printer.set_bar(live.map(|stream| StatusBar::new(stream, columns)));

@@ -14,8 +14,8 @@ use rehearsal_engine::rehearsal::RehearsalInfo;
 use rehearsal_explore::{Replay, Request};
 use rehearsal_gherkin::{RunInfo, RunOptions, new_run_id};
 use rehearsal_harvest::{
-    Candidate, HarvestError, Recorded, Store, describe_partial_failures, record_requests,
-    run_tests, select, summarize,
+    Candidate, HarvestError, Recorded, RecordingOptions, Store, describe_partial_failures,
+    record_requests, run_tests, select, summarize,
 };
 use rehearsal_init::record::Recording;
 use rehearsal_manifest::Manifest;
@@ -190,8 +190,11 @@ fn from_requests(
         };
         let recording = record_requests(
             environment,
-            (&info, run.directory.join("recording")),
-            port,
+            RecordingOptions {
+                info: &info,
+                directory: run.directory.join("recording"),
+                port,
+            },
             store,
             &interrupt,
             &mut print,

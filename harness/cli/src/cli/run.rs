@@ -135,7 +135,7 @@ pub(super) fn run(
     shard
         .write(&run.directory)
         .map_err(CommandError::harness_error)?;
-    let mut reports = reports(arguments, &run, (report_requests, is_full_suite), console);
+    let mut reports = reports(arguments, &run, report_requests, is_full_suite, console);
     let interrupt = console.interrupt.clone();
     let result = rehearse(
         &Arc::new(project),
@@ -211,7 +211,8 @@ fn runnable(
 fn reports(
     arguments: &RunArguments,
     run: &RunInfo,
-    (report_requests, is_full_suite): (Vec<ReportRequest>, bool),
+    report_requests: Vec<ReportRequest>,
+    is_full_suite: bool,
     console: &mut Console,
 ) -> Reports {
     let rerun = RerunCommand::Rehearse {

@@ -387,7 +387,7 @@ impl Client {
                 let value = str::from_utf8(value)
                     .map_or_else(|_| value.clone(), |text| with_id(text).into_bytes());
                 self.dependencies
-                    .set_field((&dependency, queue), &with_id(key), &with_id(field), &value)
+                    .set_field(&dependency, queue, &with_id(key), &with_id(field), &value)
                     .await?;
             }
         }

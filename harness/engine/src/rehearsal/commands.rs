@@ -102,7 +102,7 @@ impl Commands {
             .collect::<Vec<_>>()
             .join(" ");
         let (outcome, code) = self
-            .run_once(&incarnation, (command, spec), wiring, timeout)
+            .run_once(&incarnation, command, spec, wiring, timeout)
             .await?;
         let output = logs.captured();
         let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
@@ -125,7 +125,8 @@ impl Commands {
     async fn run_once(
         &self,
         incarnation: &Incarnation,
-        (command, mut spec): (&Command, ProcessSpec),
+        command: &Command,
+        mut spec: ProcessSpec,
         wiring: Wiring,
         timeout: Duration,
     ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {

@@ -246,7 +246,8 @@ impl Dependencies {
     /// See [`Queues::set_field`].
     pub(super) async fn set_field(
         &self,
-        (dependency, queue): (&DependencyName, &str),
+        dependency: &DependencyName,
+        queue: &str,
         key: &str,
         field: &str,
         value: &[u8],

@@ -18,7 +18,7 @@ pub(super) fn add(editor: &mut Editor, path: &Path, sightings: &BTreeSet<Sightin
             break;
         };
         added.extend(match sighting {
-            Sighting::Bind { role, port } => add_port(editor, &manifest, (role, *port), sightings),
+            Sighting::Bind { role, port } => add_port(editor, &manifest, role, *port, sightings),
             Sighting::Connect {
                 address, protocol, ..
             } => {
@@ -96,7 +96,8 @@ pub(super) fn describe_shared_ports(
 fn add_port(
     editor: &mut Editor,
     manifest: &Manifest,
-    (role, port): (&str, u16),
+    role: &str,
+    port: u16,
     sightings: &BTreeSet<Sighting>,
 ) -> Option<String> {
     let (_, process) = manifest

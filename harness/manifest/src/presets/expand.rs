@@ -102,7 +102,7 @@ fn expand_dependency(
         // `PRESET/PART` selects the preset's additional queue whose name ends with `PART`.
         let part = uses.rsplit_once('/').filter(|_| !is_file(&uses));
         let mut library = library_of(part.map_or(&uses, |(preset, _)| preset), span)?;
-        add_one_queue(queue, (&library, &name), part.map(|(_, part)| part), span)?;
+        add_one_queue(queue, &library, &name, part.map(|(_, part)| part), span)?;
         library.queues = vec![name];
         found.get_or_insert((library, span));
     }
@@ -152,7 +152,8 @@ fn main_queues(library: &Library, dependency: &Node, mut names: Vec<String>) -> 
 /// Fills in a queue that has its own `uses` key. `part` selects a queue other than the main one.
 fn add_one_queue(
     queue: &mut Node,
-    (library, name): (&Library, &str),
+    library: &Library,
+    name: &str,
     part: Option<&str>,
     span: Span,
 ) -> Result<(), Problem> {

@@ -42,21 +42,6 @@ pub struct QueryError {
 }
 
 impl Query {
-    pub(crate) fn new(
-        (title, dependency): (&str, DependencyName),
-        (sql, span): (&str, Span),
-        (parameter_count, max_columns): (usize, usize),
-    ) -> Self {
-        Self {
-            title: title.to_owned(),
-            dependency,
-            sql: sql.to_owned(),
-            parameter_count,
-            max_columns,
-            span,
-        }
-    }
-
     /// Reports the errors that can be found without a database.
     pub(crate) fn check(&self, cx: &mut Context<'_>) {
         if let Some((error, at)) = find_error(&self.sql, self.parameter_count) {

@@ -6,7 +6,7 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 
 use super::command::{Command, CommandKeys, read_command_in};
 use super::pattern::{CallKeys, Pattern, RowChange, read_calls};
-use super::totals::{QueryKeys, SqlQuery, read_query};
+use super::totals::{QueryKeys, QueryLimits, SqlQuery, read_query};
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
@@ -258,7 +258,7 @@ fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option
         );
     }
     match key {
-        BacklogKeys::QUERY => read_query(cx, &table, (0, 2)).map(Backlog::Query),
+        BacklogKeys::QUERY => read_query(cx, &table, QueryLimits::GROUPED).map(Backlog::Query),
         BacklogKeys::COMMAND => {
             let placeholders = Placeholders::for_backlog(&cx.names);
             read_command_in(cx, &table, &placeholders, None).map(Backlog::Command)

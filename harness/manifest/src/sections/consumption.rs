@@ -2,7 +2,7 @@
 
 use rehearsal_core::ids::{RoleName, StageName};
 
-use super::totals::{QueryKeys, SqlQuery, read_query, read_stage_name};
+use super::totals::{QueryKeys, QueryLimits, SqlQuery, read_query, read_stage_name};
 use crate::error::problem::Expected;
 use crate::keys::keys;
 use crate::reader::context::Context;
@@ -93,12 +93,12 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
             QueryKeys::ALL,
             table.key_path(ConsumptionKeys::MODE),
         )?;
-        read_query(cx, &table, (0, 1))
+        read_query(cx, &table, QueryLimits::SINGLE_VALUE)
     });
     let orphaned_attempts =
         table.if_set(cx, ConsumptionKeys::ORPHANED_ATTEMPTS, |cx, node, path| {
             Table::read(cx, node, QueryKeys::ALL, path)
-                .and_then(|table| read_query(cx, &table, (0, 2)))
+                .and_then(|table| read_query(cx, &table, QueryLimits::GROUPED))
         });
     let key_path = table.key_path(ConsumptionKeys::IN_FLIGHT);
     let placeholders = Placeholders::settings_only(&cx.names);

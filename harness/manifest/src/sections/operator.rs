@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use rehearsal_core::ids::RoleName;
 
 use super::command::{Command, CommandKeys, read_command, reject_inputs};
-use super::totals::{QueryKeys, SqlQuery, read_query};
+use super::totals::{QueryKeys, QueryLimits, SqlQuery, read_query};
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
@@ -140,7 +140,7 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
                 &[ObservationKeys::REQUEST, ObservationKeys::JSON],
                 "an observation with `process`",
             );
-            let query = read_query(cx, &table, (1, 1));
+            let query = read_query(cx, &table, QueryLimits::PER_JOB);
             let base64 = table.flag(cx, ObservationKeys::BASE64);
             Some(Observation::Query {
                 query: query?,

@@ -166,7 +166,8 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
     let table = Table::read(cx, node, TotalKeys::ALL, child_path("`totals`", name))?;
     let observed = table.if_set(cx, TotalKeys::OBSERVED, read_stage_count);
     let reported = table.if_set(cx, TotalKeys::REPORTED, |cx, node, path| {
-        Table::read(cx, node, QueryKeys::ALL, path).and_then(|table| read_query(cx, &table, (0, 2)))
+        Table::read(cx, node, QueryKeys::ALL, path)
+            .and_then(|table| read_query(cx, &table, QueryLimits::GROUPED))
     });
     if table
         .get(TotalKeys::OBSERVED)
@@ -361,12 +362,35 @@ keys! {
     QUERY("query") { shape: Text, default: Required, example: "select count(*) from parcels" }
 }
 
-/// Reads `dependency` and `query`. `limits` is a pair: the number of query parameters, and the
-/// maximum number of result columns.
+/// How many parameters a query has, and how many columns it may return.
+#[derive(Clone, Copy)]
+pub(crate) struct QueryLimits {
+    parameter_count: usize,
+    max_columns: usize,
+}
+
+impl QueryLimits {
+    pub(super) const SINGLE_VALUE: Self = Self {
+        parameter_count: 0,
+        max_columns: 1,
+    };
+    /// Each value can have a key beside it.
+    pub(super) const GROUPED: Self = Self {
+        parameter_count: 0,
+        max_columns: 2,
+    };
+    /// The parameter is the job ID.
+    pub(super) const PER_JOB: Self = Self {
+        parameter_count: 1,
+        max_columns: 1,
+    };
+}
+
+/// Reads `dependency` and `query`.
 pub(crate) fn read_query<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
-    limits: (usize, usize),
+    limits: QueryLimits,
 ) -> Option<SqlQuery> {
     let dependency = table
         .require_text(cx, QueryKeys::DEPENDENCY)
@@ -381,13 +405,20 @@ pub(crate) fn read_query<'n>(
         });
     let written = table.require_text(cx, QueryKeys::QUERY);
     let dependency: DependencyName = dependency?;
-    let written = written?;
-    let query = Query::new((&table.title, dependency.clone()), written, limits);
+    let (sql, span) = written?;
+    let query = Query {
+        title: table.title.clone(),
+        dependency: dependency.clone(),
+        sql: sql.to_owned(),
+        parameter_count: limits.parameter_count,
+        max_columns: limits.max_columns,
+        span,
+    };
     query.check(cx);
     cx.queries.push(query);
     Some(SqlQuery {
         dependency,
-        query: written.0.to_owned(),
+        query: sql.to_owned(),
     })
 }
 

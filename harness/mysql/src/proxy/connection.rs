@@ -99,7 +99,8 @@ pub(super) async fn serve(
         let mut server =
             BufferedSocket::new(connected.inspect_err(|_| drop(client.stream.reset_on_close()))?);
         let session = log_both_in(
-            (&mut client, &mut server),
+            &mut client,
+            &mut server,
             &context,
             authority.as_deref(),
             &shared,

@@ -125,7 +125,8 @@ async fn read_login(
 
 /// Returns the session once both logins have succeeded.
 pub(super) async fn log_both_in(
-    (client, server): (&mut BufferedSocket, &mut BufferedSocket),
+    client: &mut BufferedSocket,
+    server: &mut BufferedSocket,
     context: &ConnectionContext,
     authority: Option<&Authority>,
     shared: &Shared,
@@ -184,7 +185,8 @@ pub(super) async fn log_both_in(
         server,
         challenge,
         &login,
-        (hello.flags, hello.collation),
+        hello.flags,
+        hello.collation,
         Some(&context.proxy),
     )
     .await?;

@@ -23,7 +23,7 @@ use super::confinement::Confinement;
 use super::script::Script;
 use super::session::{Handling, Session};
 use super::value::{MalformedResp, RespValue, Scanner};
-use super::view::QueueView;
+use super::view::{CallOrigin, QueueView};
 
 /// The maximum number of bytes to buffer from a client. At this limit the proxy stops reading, and
 /// cannot notice a disconnect until it resumes reading.
@@ -689,11 +689,15 @@ async fn build_reply(
     let Some(request) = call.request.get::<RedisRequest>() else {
         unreachable!("a Redis proxy should only create Redis calls");
     };
-    let at = (call.id, call.connection);
+    let origin = CallOrigin {
+        caller: &call.caller,
+        call: call.id,
+        connection: call.connection,
+    };
     if let Some(script) = script {
         let first = request.commands.iter().find(|command| command.is_script());
-        let execution = (first.unwrap_or(&request.commands[0]), &value);
-        let effects = view.on_script_reply(&call.caller, at, execution, script.snapshots.as_ref());
+        let command = first.unwrap_or(&request.commands[0]);
+        let effects = view.on_script_reply(origin, command, &value, script.snapshots.as_ref());
         return Reply::new(RedisReply {
             effects,
             ..RedisReply::from_value(request, value)
@@ -701,7 +705,7 @@ async fn build_reply(
     }
     let _guard = view.lock_scripts_for_reply().await;
     let mut reply = RedisReply::from_value(request, value);
-    reply.effects = view.on_reply(&call.caller, at, request, &reply);
+    reply.effects = view.on_reply(origin, request, &reply);
     Reply::new(reply)
 }
 

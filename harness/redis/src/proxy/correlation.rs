@@ -99,7 +99,7 @@ impl Correlate for RedisRequest {
     ) -> Option<Vec<Subject>> {
         match pattern {
             Pattern::Command { command, key } if !(stage.is_global() && pattern.is_receive()) => {
-                stage_hits(context, stage, (command, key.as_ref()), self, None)
+                stage_hits(context, stage, command, key.as_ref(), self, None)
             }
             _ => self
                 .matches(context, pattern)
@@ -119,7 +119,7 @@ impl Correlate for RedisRequest {
             let matches = self.matches(context, pattern);
             return matches.then(|| self.stage_subjects(context, stage));
         };
-        let stage_hits = stage_hits(context, stage, (command, key.as_ref()), self, Some(reply));
+        let stage_hits = stage_hits(context, stage, command, key.as_ref(), self, Some(reply));
         if stage.is_global() && pattern.is_receive() {
             return stage_hits.map(|subjects| vec![Subject::without_message(subjects)]);
         }
@@ -253,7 +253,8 @@ pub(crate) fn subjects(
 fn stage_hits(
     context: CallContext<'_>,
     stage: &Stage,
-    (name, key): (&str, Option<&KeyPattern>),
+    name: &str,
+    key: Option<&KeyPattern>,
     request: &RedisRequest,
     reply: Option<&RedisReply>,
 ) -> Option<Vec<Subject>> {

@@ -170,7 +170,7 @@ pub(super) fn in_flight() -> Vec<Step> {
         definition("", "", "over the whole scenario").run(
             async |world: &mut ScenarioWorld, role: RoleName, peak: i64| {
                 world.wait_until_idle().await?;
-                check_peak_in_flight(world, &role, "", (0, u64::MAX), peak).await
+                check_peak_in_flight(world, &role, "", 0, u64::MAX, peak).await
             },
         ),
         definition(
@@ -182,7 +182,7 @@ pub(super) fn in_flight() -> Vec<Step> {
             async |world: &mut ScenarioWorld, role: RoleName, peak: i64, stage: StageName| {
                 world.wait_until_idle().await?;
                 let (first, _) = first_and_last(world, &stage)?;
-                check_peak_in_flight(world, &role, &format!(" before {stage}"), (0, first), peak)
+                check_peak_in_flight(world, &role, &format!(" before {stage}"), 0, first, peak)
                     .await
             },
         ),
@@ -201,7 +201,7 @@ pub(super) fn in_flight() -> Vec<Step> {
                 let period = format!(" between {from} and {to}");
                 let (from, _) = first_and_last(world, &from)?;
                 let (to, _) = first_and_last(world, &to)?;
-                check_peak_in_flight(world, &role, &period, (from, to), peak).await
+                check_peak_in_flight(world, &role, &period, from, to, peak).await
             },
         ),
         definition(
@@ -217,7 +217,8 @@ pub(super) fn in_flight() -> Vec<Step> {
                     world,
                     &role,
                     &format!(" after {stage}"),
-                    (last, u64::MAX),
+                    last,
+                    u64::MAX,
                     peak,
                 )
                 .await
@@ -280,7 +281,8 @@ async fn check_peak_in_flight(
     world: &mut ScenarioWorld,
     role: &RoleName,
     when: &str,
-    (from, to): (u64, u64),
+    from: u64,
+    to: u64,
     expected: i64,
 ) -> StepResult {
     let rehearsal = world.running().await?;

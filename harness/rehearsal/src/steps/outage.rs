@@ -277,7 +277,8 @@ fn outage_parser<Param: Argument>(
         let fault = outage(
             manifest,
             dependency,
-            (effect(param), false),
+            effect(param),
+            false,
             table.as_ref(),
             |_| false,
         )?;
@@ -292,7 +293,8 @@ fn server_parser(
         outage(
             manifest,
             dependency,
-            (effect.clone(), false),
+            effect.clone(),
+            false,
             table.as_ref(),
             |_| false,
         )
@@ -347,7 +349,7 @@ pub(crate) fn unconditional_outage(
     effect: Effect,
     is_status: bool,
 ) -> Result<Fault, StepError> {
-    outage(manifest, dependency, (effect, is_status), None, |_| false)
+    outage(manifest, dependency, effect, is_status, None, |_| false)
         .map_err(|mut errors| errors.swap_remove(0).into())
 }
 
@@ -384,7 +386,8 @@ struct Options {
 pub(super) fn outage(
     manifest: &Manifest,
     dependency: DependencyName,
-    (effect, is_status): (Effect, bool),
+    effect: Effect,
+    is_status: bool,
     table: Option<&Table>,
     is_handled: fn(&str) -> bool,
 ) -> Result<Fault, Vec<StepIssue>> {

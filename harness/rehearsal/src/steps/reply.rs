@@ -52,7 +52,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             |manifest: &Manifest, dependency: DependencyName, delay: Duration, target: MessageFilter, extent: Extent, table: Option<Table>| {
                 check_delay(manifest, delay)?;
                 let effect = Effect::Reply(ScriptedReply::delayed(delay).into());
-                let fault = outage(manifest, dependency, (effect, false), table.as_ref(), |_| false)?;
+                let fault = outage(manifest, dependency, effect, false, table.as_ref(), |_| false)?;
                 Ok::<_, Vec<StepIssue>>(ScopedOutage::new(fault, target, extent)?)
             },
             start_outage,
@@ -107,7 +107,8 @@ fn parser(
         let fault = outage(
             manifest,
             dependency,
-            (effect, true),
+            effect,
+            true,
             table.as_ref(),
             is_reply_row,
         )?;

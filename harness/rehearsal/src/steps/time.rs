@@ -26,7 +26,7 @@ pub(super) fn definitions() -> Vec<Step> {
                        later: StageName,
                        limit: Duration,
                        earlier: StageName| {
-                    check(world, &messages, (&earlier, &later), Bound::within(limit)).await
+                    check(world, &messages, &earlier, &later, Bound::within(limit)).await
                 },
             ),
         StepDefinition::then("{messages} reached {stage} no sooner than {duration} after {stage}")
@@ -45,13 +45,7 @@ pub(super) fn definitions() -> Vec<Step> {
                        later: StageName,
                        limit: Duration,
                        earlier: StageName| {
-                    check(
-                        world,
-                        &messages,
-                        (&earlier, &later),
-                        Bound::not_before(limit),
-                    )
-                    .await
+                    check(world, &messages, &earlier, &later, Bound::not_before(limit)).await
                 },
             ),
     ]
@@ -60,7 +54,8 @@ pub(super) fn definitions() -> Vec<Step> {
 async fn check(
     world: &mut ScenarioWorld,
     messages: &[MessageName],
-    (earlier, later): (&StageName, &StageName),
+    earlier: &StageName,
+    later: &StageName,
     bound: Bound,
 ) -> StepResult {
     world.check_submitted(messages).await?;

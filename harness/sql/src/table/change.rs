@@ -90,18 +90,33 @@ fn is_claimed_again(
                 && !actor.evidence.mentions_row(queue, &tracked.row_id)))
 }
 
+/// What a scan of a queue has found for one row.
+#[derive(Clone, Copy)]
+pub(super) struct ScannedRow<'a> {
+    pub(super) queue_name: &'a str,
+    pub(super) queue: &'a TableQueue,
+    pub(super) id: &'a str,
+    /// `None` if the row has left the queue.
+    pub(super) current: Option<&'a Row>,
+}
+
 /// Updates `rows` with the current state of one row, and returns the resulting queue effects.
 ///
 /// A row can be inserted by one call and claimed by another before the next scan. Set `may_claim`
 /// to `false` if `actor` can only have inserted the row. The row then counts as waiting until the
 /// harness processes the call that claimed it.
 pub(super) fn apply(
-    (name, queue): (&str, &TableQueue),
     rows: &mut TrackedRows,
-    (id, current): (&str, Option<&Row>),
+    row: ScannedRow<'_>,
     actor: &Actor<'_>,
     may_claim: bool,
 ) -> Vec<QueueEffect> {
+    let ScannedRow {
+        queue_name: name,
+        queue,
+        id,
+        current,
+    } = row;
     let mut effects = Vec::new();
     // A row that is not tracked yet is new.
     let Some(tracked) = rows.tracked.get_mut(id) else {

@@ -1,6 +1,6 @@
 //! Tests that row changes are reported as the correct queue events.
 
-use super::change::{Actor, apply, is_changed};
+use super::change::{Actor, ScannedRow, apply, is_changed};
 use super::evidence::{Evidence, ReturnedValues, may_write};
 use super::state::{Row, RowState, TrackedRows};
 use super::*;
@@ -61,9 +61,13 @@ fn effects_of(queue: &TableQueue, states: &[(Option<Row>, Evidence)]) -> Vec<Str
         let current = current.as_ref();
         if is_changed(queue, rows.tracked.get("17"), current, &actor) {
             log.extend(apply(
-                ("jobs", queue),
                 &mut rows,
-                ("17", current),
+                ScannedRow {
+                    queue_name: "jobs",
+                    queue,
+                    id: "17",
+                    current,
+                },
                 &actor,
                 true,
             ));
@@ -303,9 +307,13 @@ fn attributes_early_claim_to_consumer() {
         let current = Some(&row(true, "2"));
         if is_changed(&queue, rows.tracked.get("17"), current, &actor) {
             let effects = apply(
-                ("jobs", &queue),
                 &mut rows,
-                ("17", current),
+                ScannedRow {
+                    queue_name: "jobs",
+                    queue: &queue,
+                    id: "17",
+                    current,
+                },
                 &actor,
                 may_claim,
             );

@@ -23,7 +23,7 @@ use rehearsal_proxy::dependency::{Expiry, QueueCounts, QueueFailure, Queues, Ser
 use rehearsal_proxy::intercept::{Call, ConnectionContext, Interceptor, ProxyEvent};
 use tokio::time::Instant;
 
-use super::change::{self, Actor};
+use super::change::{self, Actor, ScannedRow};
 use super::evidence::{Evidence, Insertion, ReturnedValues, may_write};
 use super::message_id;
 use super::mirror::Mirror;
@@ -524,11 +524,15 @@ impl TableWatcher {
                 // have made the change, this one may claim the row even if it is not a known
                 // consumer's.
                 let is_only_candidate = in_flight.is_empty() && possible.is_empty();
-                let may_claim = is_only_candidate || self.may_claim((name, queue), attributed);
+                let may_claim = is_only_candidate || self.may_claim(name, queue, attributed);
                 let mut effects = change::apply(
-                    (name, queue),
                     rows,
-                    (id, row),
+                    ScannedRow {
+                        queue_name: name,
+                        queue,
+                        id,
+                        current: row,
+                    },
                     &actor(attributed.0, attributed.1),
                     may_claim,
                 );
@@ -566,7 +570,7 @@ impl TableWatcher {
             .iter()
             .filter(|(_, queue)| queue.filter.is_none())
         {
-            let is_from_consumer = self.may_claim((name, queue), actor);
+            let is_from_consumer = self.may_claim(name, queue, actor);
             for row in actor.1.returned_ids(queue, is_from_consumer) {
                 let mut queues = state.queues.values();
                 if queues
@@ -590,11 +594,7 @@ impl TableWatcher {
 
     /// Returns whether a call may be claiming rows for processing. This requires that the caller
     /// consumes the queue, and that its transaction does more than insert rows.
-    fn may_claim(
-        &self,
-        (name, queue): (&str, &TableQueue),
-        (call, evidence): Candidate<'_>,
-    ) -> bool {
+    fn may_claim(&self, name: &str, queue: &TableQueue, (call, evidence): Candidate<'_>) -> bool {
         let roles = self.consumers.get(name);
         let consumes = match (&call.caller, roles) {
             (Caller::Process(incarnation), Some(roles)) => roles.contains(&incarnation.role),
@@ -609,7 +609,7 @@ impl TableWatcher {
         state.is_scanned = false;
         for (name, queue) in &self.queues {
             let (rows, mirror) = state.queue_mut(name);
-            self.scan_queue((name, queue), rows, mirror).await?;
+            self.scan_queue(name, queue, rows, mirror).await?;
         }
         state.is_scanned = true;
         Ok(())
@@ -617,7 +617,8 @@ impl TableWatcher {
 
     async fn scan_queue(
         &self,
-        (name, queue): (&str, &TableQueue),
+        name: &str,
+        queue: &TableQueue,
         rows: &TrackedRows,
         mirror: &mut Mirror,
     ) -> Result<(), TableError> {
@@ -768,7 +769,7 @@ impl TableWatcher {
             executed => executed?,
         }
         tracked.owner = None;
-        match self.scan_queue((name, queue), rows, mirror).await {
+        match self.scan_queue(name, queue, rows, mirror).await {
             Err(error) if is_lock_timeout(&error) => return Ok(Expiry::Locked),
             scanned => scanned?,
         }

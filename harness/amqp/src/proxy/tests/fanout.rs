@@ -40,7 +40,7 @@ fn fanout_messages_are_acknowledged_per_queue() {
     let sent = [0, 1].map(|at| queues.item(indexes[at]));
     assert_ne!(sent[0].message_id, sent[1].message_id);
     for at in [1, 0] {
-        let receipt = queues.deliver((names[at], ""), &message, false, &Disconnector::default());
+        let receipt = queues.deliver(names[at], "", &message, false, &Disconnector::default());
         let receipt = receipt.unwrap();
         let settled = queues.settle(&receipt, Settlement::Acknowledged);
         assert_eq!(settled, [QueueEffect::Deleted(sent[at].clone(), receipt)]);

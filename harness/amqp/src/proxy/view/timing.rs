@@ -142,7 +142,7 @@ mod tests {
     fn a_delivery_stops_the_clock_when_its_acknowledgement_is_overdue() {
         let mut tracker = tracker("jobs", "x-message-ttl");
         let message = publish(&mut tracker, "jobs");
-        let receipt = tracker.deliver(("jobs", "jobs"), &message, false, &Disconnector::default());
+        let receipt = tracker.deliver("jobs", "jobs", &message, false, &Disconnector::default());
         assert_eq!(tracker.running_timer(), None);
         let delivery = tracker.deliveries.get_mut(&receipt.unwrap()).unwrap();
         delivery.delivered -= CONSUMER_TIMEOUT;

@@ -15,6 +15,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use super::QueueCalls;
 use crate::check::account::QueueEvent;
+use crate::check::account::StageCall;
 use crate::check::{Account, Deletion, Evidence, SubscriberAccount};
 use crate::history::{Entry, Event, Text};
 use crate::model::{Deliveries, DeliveryRecord};
@@ -350,7 +351,14 @@ impl<'a> Splitter<'a> {
             // normally be ignored. But another subscriber may have made the earlier write, so never
             // ignore a subscriber's first terminal state.
             let repeats = *repeats && !account.terminals.is_empty();
-            account.record_terminal((at, *call), terminal, repeats);
+            account.record_terminal(
+                StageCall {
+                    seq: at,
+                    call: *call,
+                    repeats,
+                },
+                terminal,
+            );
         }
     }
 

@@ -91,7 +91,7 @@ impl<'a> ProgressPrinter<'a> {
                 done,
                 total,
                 remaining,
-            } => self.describe_test(outcome, (done, total), remaining, console),
+            } => self.describe_test(outcome, done, total, remaining, console),
             Progress::Inspecting(inspection) => {
                 self.bar = None;
                 describe_inspection(inspection, self.manifest, self.sql)
@@ -142,7 +142,8 @@ impl<'a> ProgressPrinter<'a> {
     fn describe_test(
         &mut self,
         outcome: &Outcome,
-        (done, total): (usize, usize),
+        done: usize,
+        total: usize,
         remaining: Duration,
         console: &Console,
     ) -> String {

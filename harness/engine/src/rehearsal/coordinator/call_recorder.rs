@@ -101,7 +101,7 @@ impl CallRecorder {
             if self.shared.manifest().terminal.is_empty() && !state.activity.is_receive(call) {
                 state
                     .work
-                    .record_call(incarnation, (call.id, normalized), has_id, seq);
+                    .record_call(incarnation, call.id, normalized, has_id, seq);
             }
             let requested = state.activity.polled_queues(call);
             if let Some(max) = requested.iter().map(|(_, max)| *max).max() {

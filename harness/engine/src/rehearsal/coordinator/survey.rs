@@ -230,7 +230,7 @@ impl Survey {
             let may_load_job = has_unnamed_job(&entries.answered, &surveyed.incarnation);
             entries.answered.push(AnsweredCall {
                 call: surveyed,
-                job: job_name(manifest, (call, reply), &effects, may_load_job),
+                job: job_name(manifest, call, reply, &effects, may_load_job),
                 partition: call.request.inner().partition().cloned().map(Box::new),
                 is_from_child: origin == Some(&true),
                 is_awaited,
@@ -419,7 +419,8 @@ fn has_unnamed_job(answered: &[AnsweredCall], process: &Incarnation) -> bool {
 /// only if `may_load_job` is set (see `has_unnamed_job`).
 fn job_name(
     manifest: &Manifest,
-    (call, reply): (&Call, &Reply),
+    call: &Call,
+    reply: &Reply,
     effects: &[ConfirmedEffect],
     may_load_job: bool,
 ) -> Option<String> {

@@ -79,7 +79,7 @@ use self::co_occurrence::CoOccurrences;
 use self::deferred::{Deferrals, DeferredRecord, ProvisionalInjection, RecordKind, UndecidedFault};
 use self::links::{Links, Origin, generated_ids};
 use self::search::KnownIds;
-use self::unattributed::{Content, Diagnosis, TrafficKind, Unattributed};
+use self::unattributed::{Content, Diagnosis, Traffic, TrafficKind, Unattributed};
 use crate::fault::armed::Faults;
 use crate::rehearsal::tracking::QueueNames;
 use crate::rehearsal::tracking::activity::Activity;
@@ -609,9 +609,12 @@ impl Correlator {
         }
         if message.is_none() && call.caller.incarnation().is_some() {
             self.unattributed.record(
-                (call.dependency.clone(), kind),
-                call.caller.to_string(),
-                ids.to_vec(),
+                Traffic {
+                    dependency: call.dependency.clone(),
+                    kind,
+                    caller: call.caller.to_string(),
+                    ids: ids.to_vec(),
+                },
                 || Content::Message(content.clone()),
                 self.aliases.known(),
             );
@@ -651,9 +654,12 @@ impl Correlator {
             return;
         }
         self.unattributed.record(
-            (call.dependency.clone(), TrafficKind::Called),
-            call.caller.to_string(),
-            ids.to_vec(),
+            Traffic {
+                dependency: call.dependency.clone(),
+                kind: TrafficKind::Called,
+                caller: call.caller.to_string(),
+                ids: ids.to_vec(),
+            },
             || Content::Request(call.request.clone()),
             self.aliases.known(),
         );
@@ -702,9 +708,12 @@ impl Correlator {
             route: format!("{} {}", route.method, route.path),
         };
         self.unattributed.record(
-            (dependency.clone(), kind),
-            dependency.to_string(),
-            IdCandidate::from_values(performed.job.clone()),
+            Traffic {
+                dependency: dependency.clone(),
+                kind,
+                caller: dependency.to_string(),
+                ids: IdCandidate::from_values(performed.job.clone()),
+            },
             || Content::Request(Request::new(request.clone())),
             self.aliases.known(),
         );

@@ -37,6 +37,14 @@ pub(crate) enum Content {
     Request(Request),
 }
 
+/// The origin of one call or queue message, and the IDs that it may have.
+pub(crate) struct Traffic {
+    pub(crate) dependency: DependencyName,
+    pub(crate) kind: TrafficKind,
+    pub(crate) caller: String,
+    pub(crate) ids: Vec<IdCandidate>,
+}
+
 /// One call or queue message that could not be correlated when it was observed.
 #[derive(Clone, Debug)]
 struct Sample {
@@ -64,12 +72,16 @@ pub(crate) struct Unattributed {
 impl Unattributed {
     pub(crate) fn record(
         &mut self,
-        (dependency, kind): (DependencyName, TrafficKind),
-        caller: String,
-        ids: Vec<IdCandidate>,
+        traffic: Traffic,
         content: impl FnOnce() -> Content,
         known: &KnownIds,
     ) {
+        let Traffic {
+            dependency,
+            kind,
+            caller,
+            ids,
+        } = traffic;
         let group = self.groups.entry((dependency, kind)).or_default();
         group.all.push(ids.clone());
         group.callers.insert(caller);

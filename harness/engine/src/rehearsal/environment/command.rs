@@ -53,7 +53,8 @@ impl Invocation {
     /// Fills in the placeholders of a command. Its variables override those in `environment`.
     pub(super) fn new(
         manifest: &Manifest,
-        (section, command): (&'static str, &Command),
+        section: &'static str,
+        command: &Command,
         values: &BTreeMap<String, String>,
         mut environment: Variables,
         log: PathBuf,

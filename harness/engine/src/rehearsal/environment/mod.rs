@@ -585,7 +585,7 @@ async fn build(
         let variables = toolchain.clone();
         let log = logs.join("build.log");
         let (invocation, spec) =
-            Invocation::new(manifest, ("build", command), &values, variables, log)?;
+            Invocation::new(manifest, "build", command, &values, variables, log)?;
         invocation.wait(Child::start(spec, registry).await).await?;
     }
     Ok(())
@@ -632,7 +632,10 @@ async fn start(
             .encryption
             .create_authority(driver.host_address(), registry);
         created.map_err(ProvideError::TlsSetup)?;
-        let driver = (&*driver, kind.needs_engine);
+        let driver = super::network::NetworkDriver {
+            driver: &*driver,
+            has_containers: kind.needs_engine,
+        };
         let authorities = servers.encryption.bundle();
         Ok(Network::open(
             manifest,

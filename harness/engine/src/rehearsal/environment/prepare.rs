@@ -77,7 +77,7 @@ impl Preparation<'_> {
         for (command, number) in self.manifest.prepare.iter().zip(1..) {
             if result.is_ok() {
                 result = self
-                    .run_command((command, number), &provided, redirects, log)
+                    .run_command(command, number, &provided, redirects, log)
                     .await;
             }
         }
@@ -223,7 +223,8 @@ impl Preparation<'_> {
 
     async fn run_command(
         &self,
-        (command, number): (&Command, u32),
+        command: &Command,
+        number: u32,
         provided: &Provided,
         redirects: &Redirects,
         log: &str,
@@ -233,7 +234,8 @@ impl Preparation<'_> {
         environment.extend(self.servers.encryption.variables());
         let (invocation, mut spec) = Invocation::new(
             self.manifest,
-            (SECTION, command),
+            SECTION,
+            command,
             &provided.values,
             environment,
             context.logs.join(log),

@@ -176,13 +176,23 @@ pub(super) struct Member<'a> {
     pub(super) values: &'a BTreeMap<String, String>,
 }
 
+/// The driver that starts the processes of a network.
+#[derive(Clone, Copy)]
+pub(super) struct NetworkDriver<'a> {
+    pub(super) driver: &'a dyn Driver,
+    pub(super) has_containers: bool,
+}
+
 impl Network {
     /// `directory` is where a run that observes writes its sightings.
     pub(super) async fn open(
         manifest: &Arc<Manifest>,
         containment: Containment,
         library: Result<Library, String>,
-        (driver, has_containers): (&dyn Driver, bool),
+        NetworkDriver {
+            driver,
+            has_containers,
+        }: NetworkDriver<'_>,
         authorities: Option<PathBuf>,
         directory: &Path,
     ) -> Result<Self, NetworkError> {

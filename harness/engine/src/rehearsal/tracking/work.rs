@@ -62,7 +62,8 @@ impl WorkTracker {
     pub(crate) fn record_call(
         &mut self,
         process: &Incarnation,
-        (id, call): (CallId, &NormalizedCall),
+        id: CallId,
+        call: &NormalizedCall,
         has_id: bool,
         seq: u64,
     ) {
@@ -122,7 +123,7 @@ mod tests {
         let latest =
             |tracker: &WorkTracker| tracker.latest_work(&packer(1)).map_or(0, |work| work.seq);
         let seq = latest(tracker) + 1;
-        tracker.record_call(&packer(1), (CallId(seq), &call), has_id, seq);
+        tracker.record_call(&packer(1), CallId(seq), &call, has_id, seq);
         latest(tracker) == seq
     }
 

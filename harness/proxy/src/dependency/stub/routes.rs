@@ -241,14 +241,13 @@ impl Routes {
             stored_key: is_stored.then(|| store::key(&route.path, &request.path, job.as_deref())),
             response,
         };
-        let name = message.as_deref().or(job.as_deref());
+        let owner = ContentOwner {
+            message: message.as_deref(),
+            job: job.as_deref(),
+        };
+        let name = owner.message.or(owner.job);
         let response = match (route.store, &reply.body) {
-            (true, body) if reply.status < 400 => self.handle_stored(
-                route,
-                (reply.status, body),
-                request,
-                (message.as_deref(), job.as_deref()),
-            ),
+            (true, _) if reply.status < 400 => self.handle_stored(route, reply, request, owner),
             (_, ReplyBody::Empty) => Some(ResponseMessage::new(reply.status, "", "")),
             (_, ReplyBody::Text(text)) => Some(ResponseMessage::new(
                 reply.status,
@@ -256,7 +255,7 @@ impl Routes {
                 text.clone(),
             )),
             (_, ReplyBody::Message) => self
-                .content(message.as_deref(), job.as_deref())
+                .content(owner)
                 .map(|content| content_response(reply.status, content)),
         };
         let Some(mut response) = response else {
@@ -278,14 +277,16 @@ impl Routes {
     fn handle_stored(
         &self,
         route: &Route,
-        (status, body): (u16, &ReplyBody),
+        reply: &RouteReply,
         request: &HttpRequest,
-        (message, job): (Option<&str>, Option<&str>),
+        owner: ContentOwner<'_>,
     ) -> Option<ResponseMessage> {
-        let key = store::key(&route.path, &request.path, job);
+        let status = reply.status;
+        let body = &reply.body;
+        let key = store::key(&route.path, &request.path, owner.job);
         // If the system under test can write to this path, do not serve any initial content. A
         // `GET` then finds nothing until the system has stored something.
-        let is_written_by_system = message.is_none()
+        let is_written_by_system = owner.message.is_none()
             && self.declared.iter().any(|StubRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")
                     && store::share_keys(&other.path, &route.path)
@@ -304,7 +305,7 @@ impl Routes {
                         media_type: guess_media_type(text).to_owned(),
                         bytes: text.clone().into(),
                     }),
-                    ReplyBody::Empty | ReplyBody::Message => self.content(message, job),
+                    ReplyBody::Empty | ReplyBody::Message => self.content(owner),
                 };
                 self.store
                     .get(&key, initial)
@@ -327,7 +328,7 @@ impl Routes {
         }
     }
 
-    fn content(&self, message: Option<&str>, job: Option<&str>) -> Option<StubContent> {
+    fn content(&self, ContentOwner { message, job }: ContentOwner<'_>) -> Option<StubContent> {
         message
             .and_then(|name| self.contents.for_message(name))
             .or_else(|| job.and_then(|job| self.contents.for_job(job)))
@@ -349,6 +350,13 @@ impl Routes {
             "this stub has no route for {method} {path}; available routes: {known}"
         ))
     }
+}
+
+/// The message or job whose content a request asks for, as far as the request names them.
+#[derive(Clone, Copy)]
+struct ContentOwner<'a> {
+    message: Option<&'a str>,
+    job: Option<&'a str>,
 }
 
 fn content_response(status: u16, content: StubContent) -> ResponseMessage {

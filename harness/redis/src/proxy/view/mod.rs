@@ -123,7 +123,7 @@ impl QueueView {
                 let removed = removed.get_or_insert_with(|| {
                     Removed::from_request(request, self.queues.values(), &state.elements)
                 });
-                state.push(queue, text, (caller, call), removed);
+                state.push(queue, text, caller, call, removed);
             }
             state.record_move(call, command);
             let is_queue = |key: &[u8]| self.queue_at(key).is_some();
@@ -139,8 +139,7 @@ impl QueueView {
     /// Updates the tracked elements from a call's reply, and returns the changes to the queues.
     pub(super) fn on_reply(
         &self,
-        caller: &Caller,
-        (call, connection): (CallId, ConnectionId),
+        origin: CallOrigin<'_>,
         request: &RedisRequest,
         reply: &RedisReply,
     ) -> Vec<QueueEffect> {
@@ -149,10 +148,10 @@ impl QueueView {
         }
         let mut state = self.state();
         // This comes first, or it would also finish the element that this very call has popped.
-        let mut effects = self.finish_popped(&mut state, (caller, connection), request);
-        effects.extend(self.apply(&mut state, (caller, call, connection), request, reply));
+        let mut effects = self.finish_popped(&mut state, origin, request);
+        effects.extend(self.apply(&mut state, origin, request, reply));
         // `apply` has confirmed the pushes that took effect. Any that remain had no effect.
-        state.undo(call);
+        state.undo(origin.call);
         for effect in &effects {
             if let QueueEffect::Delivered(item, _) = effect {
                 let fields = item.fields.iter().map(|(_, value)| value);
@@ -271,7 +270,9 @@ impl QueueView {
     fn finish_popped(
         &self,
         state: &mut ViewState,
-        (caller, connection): (&Caller, ConnectionId),
+        CallOrigin {
+            caller, connection, ..
+        }: CallOrigin<'_>,
         request: &RedisRequest,
     ) -> Vec<QueueEffect> {
         let mut effects = Vec::new();
@@ -466,9 +467,9 @@ impl QueueView {
     /// before the error.
     pub(super) fn on_script_reply(
         &self,
-        caller: &Caller,
-        at: (CallId, ConnectionId),
-        (script, result): (&Command, &RespValue),
+        origin: CallOrigin<'_>,
+        script: &Command,
+        result: &RespValue,
         snapshots: Option<&Snapshots>,
     ) -> Vec<QueueEffect> {
         let untracked_effect = |queue: &String| QueueEffect::Unobservable {
@@ -478,7 +479,7 @@ impl QueueView {
         let steps = snapshots
             .map(streams::separate)
             .and_then(|(streams, others)| {
-                let mut steps = self.diff_to_commands(caller, &others, result)?;
+                let mut steps = self.diff_to_commands(origin.caller, &others, result)?;
                 steps.extend(streams::diff_to_commands(&streams));
                 Some(steps)
             });
@@ -490,13 +491,13 @@ impl QueueView {
             commands,
             transaction: true,
         };
-        self.on_send(caller, at.0, &request);
-        self.attach_bodies(at.0, script);
+        self.on_send(origin.caller, origin.call, &request);
+        self.attach_bodies(origin.call, script);
         let reply = RedisReply {
             results,
             ..RedisReply::default()
         };
-        self.on_reply(caller, at, &request, &reply)
+        self.on_reply(origin, &request, &reply)
     }
 
     /// Adds a `body` field to each element that a script pushed. Some libraries push only a job ID
@@ -646,11 +647,29 @@ impl QueueView {
         }
         for (command, result) in &done {
             for (key, member_name) in removals(command) {
-                self.track_removal(state, origin, (&key, &member_name), result, &mut effects);
+                self.track_removal(
+                    state,
+                    origin,
+                    RemovedMember {
+                        key: &key,
+                        name: &member_name,
+                    },
+                    result,
+                    &mut effects,
+                );
             }
             for (key, member) in state.remove_score_range(command) {
                 let once = RespValue::Integer(1);
-                self.track_removal(state, origin, (&key, &member), &once, &mut effects);
+                self.track_removal(
+                    state,
+                    origin,
+                    RemovedMember {
+                        key: &key,
+                        name: &member,
+                    },
+                    &once,
+                    &mut effects,
+                );
             }
         }
         // Delete keys last. A transaction that removes both a claim and its member has finished the
@@ -709,7 +728,7 @@ impl QueueView {
         }
         let to = move_endpoints(command).map(|(_, to)| to);
         for Element { key, text, .. } in command.received_elements(result) {
-            if let Some(overtaken) = Self::take_overtaken(state, origin.1, &text) {
+            if let Some(overtaken) = Self::take_overtaken(state, origin.call, &text) {
                 effects.extend(overtaken);
                 continue;
             }
@@ -756,7 +775,7 @@ impl QueueView {
                     effects.push(
                         state
                             .elements
-                            .update(number, |element| element.deliver(origin.0, at)),
+                            .update(number, |element| element.deliver(origin.caller, at)),
                     );
                 }
                 (None, _) => state.leave_key(number, (&key, Some(&text)), effects),
@@ -769,7 +788,7 @@ impl QueueView {
     fn track_claims(
         &self,
         state: &mut ViewState,
-        (caller, ..): CallOrigin<'_>,
+        CallOrigin { caller, .. }: CallOrigin<'_>,
         command: &Command,
         effects: &mut Vec<QueueEffect>,
     ) {
@@ -801,7 +820,7 @@ impl QueueView {
     fn track_processing(
         &self,
         state: &mut ViewState,
-        (caller, ..): CallOrigin<'_>,
+        CallOrigin { caller, .. }: CallOrigin<'_>,
         command: &Command,
     ) {
         let Some(key) = command.keys().first().map(|key| (*key).clone()) else {
@@ -872,7 +891,10 @@ impl QueueView {
         &self,
         state: &mut ViewState,
         origin: CallOrigin<'_>,
-        (key, member_name): (&Bytes, &Bytes),
+        RemovedMember {
+            key,
+            name: member_name,
+        }: RemovedMember<'_>,
         result: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
@@ -945,7 +967,7 @@ impl QueueView {
     fn track_streams(
         &self,
         state: &mut ViewState,
-        (caller, ..): CallOrigin<'_>,
+        CallOrigin { caller, .. }: CallOrigin<'_>,
         command: &Command,
         result: &RespValue,
         effects: &mut Vec<QueueEffect>,
@@ -1085,7 +1107,20 @@ const TRACKED_COMMANDS: &[&str] = &[
     "ZREMRANGEBYSCORE",
 ];
 
-pub(super) type CallOrigin<'b> = (&'b Caller, CallId, ConnectionId);
+/// An element that a command removes from a list, set or hash.
+#[derive(Clone, Copy)]
+struct RemovedMember<'a> {
+    key: &'a Bytes,
+    name: &'a Bytes,
+}
+
+/// The call that has caused a change.
+#[derive(Clone, Copy)]
+pub(super) struct CallOrigin<'a> {
+    pub(super) caller: &'a Caller,
+    pub(super) call: CallId,
+    pub(super) connection: ConnectionId,
+}
 
 #[derive(Debug, Default)]
 struct ViewState {
@@ -1131,7 +1166,8 @@ impl ViewState {
         &mut self,
         queue: &RedisQueue,
         text: Bytes,
-        (caller, call): (&Caller, CallId),
+        caller: &Caller,
+        call: CallId,
         removed: &mut Removed,
     ) {
         let name = queue.name();
@@ -1404,7 +1440,7 @@ impl ViewState {
         &mut self,
         queue: &RedisQueue,
         text: &Bytes,
-        (_, call, _): CallOrigin<'_>,
+        CallOrigin { call, .. }: CallOrigin<'_>,
     ) -> Option<QueueEffect> {
         let number = self
             .elements
@@ -1451,7 +1487,11 @@ impl ViewState {
         &mut self,
         queue: &RedisQueue,
         text: &Bytes,
-        (caller, call, connection): CallOrigin<'_>,
+        CallOrigin {
+            caller,
+            call,
+            connection,
+        }: CallOrigin<'_>,
         kept: Option<Bytes>,
     ) -> Vec<QueueEffect> {
         let number = self.waiting(queue, text);

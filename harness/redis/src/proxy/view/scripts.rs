@@ -130,11 +130,14 @@ mod tests {
         for (call, state) in (1_u32..).zip(states) {
             let after = state.split_terminator(", ").map(member).collect();
             let snapshots = Snapshots { before, after };
-            let at = (CallId(call.into()), ConnectionId(1));
             let done = view.on_script_reply(
-                &worker(call),
-                at,
-                (&script, &RespValue::Null),
+                crate::proxy::view::CallOrigin {
+                    caller: &worker(call),
+                    call: CallId(call.into()),
+                    connection: ConnectionId(1),
+                },
+                &script,
+                &RespValue::Null,
                 Some(&snapshots),
             );
             all.push(

@@ -219,11 +219,14 @@ mod tests {
                 before: std::mem::replace(&mut before, after.clone()),
                 after,
             };
-            let at = (CallId(call.into()), ConnectionId(1));
             let done = view.on_script_reply(
-                &worker(call),
-                at,
-                (&script, &RespValue::Null),
+                crate::proxy::view::CallOrigin {
+                    caller: &worker(call),
+                    call: CallId(call.into()),
+                    connection: ConnectionId(1),
+                },
+                &script,
+                &RespValue::Null,
                 Some(&snapshots),
             );
             let done: Vec<String> = done.iter().map(format_effect).collect();

@@ -76,9 +76,15 @@ impl Fixture {
             results,
             ..RedisReply::default()
         };
-        let effects =
-            self.view
-                .on_reply(caller, (*call, ConnectionId(self.calls)), request, &reply);
+        let effects = self.view.on_reply(
+            CallOrigin {
+                caller,
+                call: *call,
+                connection: ConnectionId(self.calls),
+            },
+            request,
+            &reply,
+        );
         effects.iter().map(format_effect).collect()
     }
 
@@ -311,9 +317,15 @@ fn next_receive_finishes_unstored_element() {
         results: vec![RespValue::Null],
         ..RedisReply::default()
     };
-    let effects = fixture
-        .view
-        .on_reply(&first, (call, connection), &request, &reply);
+    let effects = fixture.view.on_reply(
+        CallOrigin {
+            caller: &first,
+            call,
+            connection,
+        },
+        &request,
+        &reply,
+    );
     let effects: Vec<String> = effects.iter().map(format_effect).collect();
     assert_eq!(effects, ["jobs-1~1 deleted"]);
 }
