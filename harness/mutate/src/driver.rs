@@ -21,7 +21,7 @@ use crate::rounds::test_all;
 use crate::runner::Runner;
 
 /// The options of a mutation run.
-pub struct Request {
+pub struct MutationRequest {
     pub kinds: Vec<MutantKind>,
     /// Only mutants whose name contains one of these strings are tested. If the list is empty, all
     /// mutants are tested.
@@ -55,7 +55,7 @@ pub fn mutate(
     suite: &Suite,
     scenarios: &[Arc<Scenario>],
     info: &RunInfo,
-    request: &Request,
+    request: &MutationRequest,
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<MutationRun, MutateError> {
@@ -144,7 +144,7 @@ fn generate(
     Ok(mutants)
 }
 
-impl Request {
+impl MutationRequest {
     /// Returns whether the name filter selects this mutant.
     fn names(&self, mutant: &Mutant) -> bool {
         let mut names = self.names.iter();

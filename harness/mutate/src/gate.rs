@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::accepted::{AcceptedMutants, Entry, Regression};
 use crate::detection::Detection;
-use crate::driver::Request;
+use crate::driver::MutationRequest;
 use crate::mutant::MutantKind;
 use crate::results::{MutantResult, Results};
 
@@ -20,7 +20,11 @@ pub struct Coverage {
 impl Coverage {
     /// Returns the coverage of one run. `all_keys` has every mutant of the requested kinds, tested
     /// or not. `is_full_suite` is whether the run had all scenarios.
-    pub fn of_run(request: Request, all_keys: BTreeSet<String>, is_full_suite: bool) -> Self {
+    pub fn of_run(
+        request: MutationRequest,
+        all_keys: BTreeSet<String>,
+        is_full_suite: bool,
+    ) -> Self {
         let is_complete = is_full_suite && request.shard.is_none() && request.names.is_empty();
         Self {
             complete_kinds: if is_complete {

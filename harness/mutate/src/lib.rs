@@ -33,7 +33,7 @@ mod targets;
 
 pub use accepted::AcceptedMutants;
 pub use detection::Detection;
-pub use driver::{MutationRun, Request, mutate};
+pub use driver::{MutationRequest, MutationRun, mutate};
 pub use error::MutateError;
 pub use gate::Coverage;
 pub use journal::Journal;

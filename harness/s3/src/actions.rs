@@ -70,7 +70,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-pub(crate) struct Request {
+pub(crate) struct ActionRequest {
     pub(crate) operation: Operation,
     /// The headers and trailers, with names in lower case.
     pub(crate) headers: BTreeMap<String, String>,
@@ -103,7 +103,7 @@ impl Response {
     }
 }
 
-impl Request {
+impl ActionRequest {
     fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(String::as_str)
     }
@@ -200,7 +200,7 @@ impl Service {
         Ok(())
     }
 
-    pub(crate) fn perform(&self, request: &Request) -> Result<Response, Failure> {
+    pub(crate) fn perform(&self, request: &ActionRequest) -> Result<Response, Failure> {
         let operation = &request.operation;
         let mut store = self.store();
         let Operation {
@@ -282,7 +282,7 @@ impl Service {
         }
     }
 
-    fn copy(&self, store: &mut Store, request: &Request) -> Result<Response, Failure> {
+    fn copy(&self, store: &mut Store, request: &ActionRequest) -> Result<Response, Failure> {
         let source = find_source(store, request)?;
         // A copy has the request's settings, and by default the metadata and the tags of its source.
         let is_inherited = |name: &str| match name {
@@ -312,7 +312,7 @@ impl Service {
     fn put(
         &self,
         bucket: &mut Bucket,
-        request: &Request,
+        request: &ActionRequest,
         content: Arc<Content>,
         etag: String,
         headers: BTreeMap<String, String>,
@@ -341,7 +341,7 @@ impl Service {
         )
     }
 
-    fn create_upload(&self, store: &mut Store, request: &Request) -> Response {
+    fn create_upload(&self, store: &mut Store, request: &ActionRequest) -> Response {
         let Operation { bucket, key, .. } = &request.operation;
         let target = [leaf("Bucket", bucket), leaf("Key", key)];
         let id = format!(
@@ -374,7 +374,7 @@ impl Service {
     fn perform_multipart(
         &self,
         mut store: MutexGuard<'_, Store>,
-        request: &Request,
+        request: &ActionRequest,
     ) -> Result<Response, Failure> {
         let operation @ Operation {
             action,
@@ -538,7 +538,7 @@ fn list_uploads(store: &Store, operation: &Operation) -> Response {
 }
 
 /// Returns the response to a request whose body was stored.
-fn stored(request: &Request) -> Response {
+fn stored(request: &ActionRequest) -> Response {
     let headers = request
         .checksums()
         .into_iter()
@@ -549,7 +549,7 @@ fn stored(request: &Request) -> Response {
     }
 }
 
-fn find_source(store: &Store, request: &Request) -> Result<Arc<Object>, Failure> {
+fn find_source(store: &Store, request: &ActionRequest) -> Result<Arc<Object>, Failure> {
     let source = request.header("x-amz-copy-source").unwrap_or_default();
     let source = decode(source.split('?').next().unwrap_or_default());
     let (bucket, key) = source
@@ -571,7 +571,7 @@ fn find_source(store: &Store, request: &Request) -> Result<Arc<Object>, Failure>
     Ok(Arc::clone(object))
 }
 
-fn get_object(object: &Arc<Object>, request: &Request) -> Result<Response, Failure> {
+fn get_object(object: &Arc<Object>, request: &ActionRequest) -> Result<Response, Failure> {
     if request.matches("if-match", Some(object)) == Some(false) {
         return Err(PRECONDITION);
     }

@@ -19,7 +19,7 @@ use rehearsal_proxy::dependency::{ManagedServer, Server};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::actions::{Failure, Request, Response, Service};
+use crate::actions::{ActionRequest, Failure, Response, Service};
 use crate::chunked::Decoder;
 use crate::operation::Operation;
 use crate::store::NewContent;
@@ -118,7 +118,7 @@ async fn handle(
         .map_err(|_| Failure(501, "NotImplemented"))?;
     headers.extend(trailers);
     let performing = tokio::task::spawn_blocking(move || {
-        service.perform(&Request {
+        service.perform(&ActionRequest {
             operation,
             headers,
             body,

@@ -7,7 +7,7 @@ use rehearsal_clock::Time;
 use rehearsal_manifest::protocol::s3::ACTIONS;
 use tempfile::TempDir;
 
-use crate::actions::{Failure, Request, Response, Service};
+use crate::actions::{ActionRequest, Failure, Response, Service};
 use crate::chunked::Decoder;
 use crate::operation::Operation;
 use crate::store::{NewContent, Store};
@@ -45,7 +45,7 @@ impl Fixture {
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
-        self.0.perform(&Request {
+        self.0.perform(&ActionRequest {
             operation,
             headers,
             body: content.finish().unwrap(),

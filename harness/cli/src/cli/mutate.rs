@@ -11,8 +11,8 @@ use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::report::update_latest;
 use rehearsal_gherkin::{PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection};
 use rehearsal_mutate::{
-    AcceptedMutants, Coverage, Journal, MutantKind, MutateError, Progress, Request, Results,
-    Summary, mutate as run,
+    AcceptedMutants, Coverage, Journal, MutantKind, MutateError, MutationRequest, Progress,
+    Results, Summary, mutate as run,
 };
 use rehearsal_run::accepted::FileError;
 use rehearsal_run::shards::{Command, ShardFile, Shards};
@@ -278,14 +278,14 @@ fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
     })
 }
 
-fn build_request(arguments: &MutateArguments) -> Request {
+fn build_request(arguments: &MutateArguments) -> MutationRequest {
     let only = if arguments.only.is_empty() {
         Category::value_variants()
     } else {
         &arguments.only
     };
     let kinds = only.iter().flat_map(|category| category.kinds());
-    Request {
+    MutationRequest {
         kinds: kinds.copied().collect(),
         names: arguments.mutant.clone(),
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),

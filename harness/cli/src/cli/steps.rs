@@ -25,7 +25,7 @@ pub(super) struct StepsArguments {
 }
 
 #[derive(Serialize)]
-struct Entry<'a> {
+struct ListedStep<'a> {
     group: &'a str,
     kinds: Vec<StepKind>,
     expression: &'a str,
@@ -71,7 +71,7 @@ pub(super) fn steps(
             .collect()
     };
     let text = if arguments.json {
-        let entries: Vec<Entry<'_>> = steps.into_iter().map(entry).collect();
+        let entries: Vec<ListedStep<'_>> = steps.into_iter().map(entry).collect();
         let text = serde_json::to_string_pretty(&entries);
         text.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))? + "\n"
     } else {
@@ -164,8 +164,8 @@ const BUILT_IN_PARAMETERS: &str = "\
 {int}: 3   {float}: 0.5   {word}: a single word, or text in quotes   {string}: \"in quotes\"
 ";
 
-fn entry<W>(step: &Step<W>) -> Entry<'_> {
-    Entry {
+fn entry<W>(step: &Step<W>) -> ListedStep<'_> {
+    ListedStep {
         group: &step.group,
         kinds: std::iter::once(step.kind)
             .chain(step.also.iter().copied())

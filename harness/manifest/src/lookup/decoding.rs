@@ -16,7 +16,7 @@ const MAX_DECOMPRESSED_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The intermediate value between two pipeline steps.
 #[derive(Clone, Debug, PartialEq)]
-enum Content {
+enum Decoded {
     Bytes(Vec<u8>),
     Json(Value),
 }
@@ -26,7 +26,7 @@ enum Content {
 /// If the pipeline produces an array, each element is returned separately. The result is empty if
 /// any step fails.
 pub fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
-    let mut contents = vec![Content::Bytes(content.to_vec())];
+    let mut contents = vec![Decoded::Bytes(content.to_vec())];
     for operation in &pipeline.0 {
         contents = contents
             .into_iter()
@@ -45,39 +45,39 @@ pub fn read_text(text: &str, pipeline: &Pipeline) -> Vec<String> {
     read(text.as_bytes(), pipeline)
 }
 
-fn step(content: Content, operation: &PipelineStep) -> Vec<Content> {
+fn step(content: Decoded, operation: &PipelineStep) -> Vec<Decoded> {
     match operation {
         PipelineStep::Select(path) => select(content, path),
-        PipelineStep::Json => json(content).map(Content::Json).into_iter().collect(),
+        PipelineStep::Json => json(content).map(Decoded::Json).into_iter().collect(),
         PipelineStep::Base64 => unpacked(content, |bytes| decode_base64(&bytes)),
         PipelineStep::Gzip => unpacked(content, |bytes| inflate(MultiGzDecoder::new(&bytes[..]))),
         PipelineStep::Zlib => unpacked(content, |bytes| inflate(ZlibDecoder::new(&bytes[..]))),
         PipelineStep::Form => match bytes(content) {
-            Some(bytes) => vec![Content::Json(parse_form(&bytes))],
+            Some(bytes) => vec![Decoded::Json(parse_form(&bytes))],
             None => Vec::new(),
         },
     }
 }
 
-fn unpacked(content: Content, decode: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -> Vec<Content> {
+fn unpacked(content: Decoded, decode: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -> Vec<Decoded> {
     let unpacked = bytes(content).and_then(decode);
-    unpacked.map(Content::Bytes).into_iter().collect()
+    unpacked.map(Decoded::Bytes).into_iter().collect()
 }
 
 /// Applies a JSON path. The path `$` returns the content unchanged, except that a JSON string loses
 /// its quotes.
-fn select(content: Content, path: &[PathStep]) -> Vec<Content> {
+fn select(content: Decoded, path: &[PathStep]) -> Vec<Decoded> {
     let value = match content {
-        Content::Json(value) => value,
-        Content::Bytes(bytes) => match serde_json::from_slice(&bytes) {
+        Decoded::Json(value) => value,
+        Decoded::Bytes(bytes) => match serde_json::from_slice(&bytes) {
             Ok(value) if !path.is_empty() || matches!(value, Value::String(_)) => value,
-            _ if path.is_empty() => return vec![Content::Bytes(bytes)],
+            _ if path.is_empty() => return vec![Decoded::Bytes(bytes)],
             _ => return Vec::new(),
         },
     };
     lookup_all(&value, path)
         .into_iter()
-        .map(|found| Content::Json(found.clone()))
+        .map(|found| Decoded::Json(found.clone()))
         .collect()
 }
 
@@ -109,15 +109,15 @@ pub(super) fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-fn texts(content: Content) -> Vec<String> {
+fn texts(content: Decoded) -> Vec<String> {
     match content {
-        Content::Json(Value::Array(elements)) => elements.iter().filter_map(scalar).collect(),
-        Content::Json(value) => scalar(&value).into_iter().collect(),
+        Decoded::Json(Value::Array(elements)) => elements.iter().filter_map(scalar).collect(),
+        Decoded::Json(value) => scalar(&value).into_iter().collect(),
         // `select` does not parse the body if the path is just `$`, so these bytes may still be
         // JSON.
-        Content::Bytes(bytes) => match serde_json::from_slice(&bytes) {
+        Decoded::Bytes(bytes) => match serde_json::from_slice(&bytes) {
             Ok(value @ (Value::Array(_) | Value::Object(_) | Value::Null)) => {
-                texts(Content::Json(value))
+                texts(Decoded::Json(value))
             }
             _ => String::from_utf8(bytes)
                 .ok()
@@ -129,18 +129,18 @@ fn texts(content: Content) -> Vec<String> {
     }
 }
 
-fn json(content: Content) -> Option<Value> {
+fn json(content: Decoded) -> Option<Value> {
     match content {
-        Content::Json(Value::String(text)) => serde_json::from_str(&text).ok(),
-        Content::Json(value) => Some(value),
-        Content::Bytes(bytes) => serde_json::from_slice(&bytes).ok(),
+        Decoded::Json(Value::String(text)) => serde_json::from_str(&text).ok(),
+        Decoded::Json(value) => Some(value),
+        Decoded::Bytes(bytes) => serde_json::from_slice(&bytes).ok(),
     }
 }
 
-fn bytes(content: Content) -> Option<Vec<u8>> {
+fn bytes(content: Decoded) -> Option<Vec<u8>> {
     match content {
-        Content::Bytes(bytes) => Some(bytes),
-        Content::Json(value) => scalar(&value).map(String::into_bytes),
+        Decoded::Bytes(bytes) => Some(bytes),
+        Decoded::Json(value) => scalar(&value).map(String::into_bytes),
     }
 }
 

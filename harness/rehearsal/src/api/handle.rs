@@ -22,7 +22,7 @@ type StepResult<T = ()> = Result<T, StepError>;
 type Action =
     Box<dyn for<'w> FnOnce(&'w mut ScenarioWorld) -> LocalBoxFuture<'w, StepResult> + Send>;
 
-enum Request {
+enum WorldCommand {
     Run(Action),
     Finish,
 }
@@ -48,7 +48,7 @@ enum Request {
 /// harness replaces it with a working handle before each custom step.
 #[derive(Debug, Default)]
 pub struct Rehearsal {
-    requests: Option<mpsc::UnboundedSender<Request>>,
+    requests: Option<mpsc::UnboundedSender<WorldCommand>>,
 }
 
 // An `async fn` is compiled in the crate that awaits it, together with everything that it awaits.
@@ -199,7 +199,7 @@ impl Rehearsal {
             let sent = self
                 .requests
                 .as_ref()
-                .is_some_and(|sender| sender.send(Request::Run(action)).is_ok());
+                .is_some_and(|sender| sender.send(WorldCommand::Run(action)).is_ok());
             assert!(
                 sent,
                 "a `Rehearsal` can only be used inside a step or a test"
@@ -228,7 +228,7 @@ pub(super) async fn serve(
     world.mark_custom();
     let (sender, mut requests) = mpsc::unbounded_channel();
     let serving = async {
-        while let Some(Request::Run(action)) = requests.recv().await {
+        while let Some(WorldCommand::Run(action)) = requests.recv().await {
             action(world).await?;
         }
         Ok::<(), StepError>(())
@@ -242,7 +242,7 @@ pub(super) async fn serve(
             .await;
         // `code` may have sent a request without waiting for the result. `Finish` is queued behind
         // that request, so the request still completes.
-        let _ = sender.send(Request::Finish);
+        let _ = sender.send(WorldCommand::Finish);
         Ok(result.map_err(|panic| StepError::failed(gherkin::claim_panic(&*panic))))
     };
     try_join(serving, running).await?.1

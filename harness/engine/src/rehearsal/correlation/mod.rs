@@ -79,7 +79,7 @@ use self::co_occurrence::CoOccurrences;
 use self::deferred::{Deferrals, DeferredRecord, ProvisionalInjection, RecordKind, UndecidedFault};
 use self::links::{Links, Origin, generated_ids};
 use self::search::KnownIds;
-use self::unattributed::{Content, Diagnosis, Traffic, TrafficKind, Unattributed};
+use self::unattributed::{Diagnosis, SampleContent, Traffic, TrafficKind, Unattributed};
 use crate::fault::armed::Faults;
 use crate::rehearsal::tracking::QueueNames;
 use crate::rehearsal::tracking::activity::Activity;
@@ -615,7 +615,7 @@ impl Correlator {
                     caller: call.caller.to_string(),
                     ids: ids.to_vec(),
                 },
-                || Content::Message(content.clone()),
+                || SampleContent::Message(content.clone()),
                 self.aliases.known(),
             );
         }
@@ -660,7 +660,7 @@ impl Correlator {
                 caller: call.caller.to_string(),
                 ids: ids.to_vec(),
             },
-            || Content::Request(call.request.clone()),
+            || SampleContent::Request(call.request.clone()),
             self.aliases.known(),
         );
     }
@@ -714,7 +714,7 @@ impl Correlator {
                 caller: dependency.to_string(),
                 ids: IdCandidate::from_values(performed.job.clone()),
             },
-            || Content::Request(Request::new(request.clone())),
+            || SampleContent::Request(Request::new(request.clone())),
             self.aliases.known(),
         );
     }

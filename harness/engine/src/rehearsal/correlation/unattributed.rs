@@ -32,7 +32,7 @@ pub(crate) enum TrafficKind {
 
 /// The content of a sample.
 #[derive(Clone, Debug)]
-pub(crate) enum Content {
+pub(crate) enum SampleContent {
     Message(MessageContent),
     Request(Request),
 }
@@ -49,7 +49,7 @@ pub(crate) struct Traffic {
 #[derive(Clone, Debug)]
 struct Sample {
     ids: Vec<IdCandidate>,
-    content: Content,
+    content: SampleContent,
 }
 
 /// The uncorrelated traffic that has the same dependency and `TrafficKind`.
@@ -73,7 +73,7 @@ impl Unattributed {
     pub(crate) fn record(
         &mut self,
         traffic: Traffic,
-        content: impl FnOnce() -> Content,
+        content: impl FnOnce() -> SampleContent,
         known: &KnownIds,
     ) {
         let Traffic {
@@ -192,7 +192,7 @@ impl TrafficSummary {
     }
 }
 
-impl Content {
+impl SampleContent {
     fn find_ids(&self, known: &KnownIds) -> Vec<IdMatch> {
         match self {
             Self::Message(message) => {

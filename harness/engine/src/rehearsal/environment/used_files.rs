@@ -29,11 +29,11 @@ pub(super) fn is_ignored(path: impl AsRef<Path>) -> bool {
 pub(super) struct UsedFiles {
     /// The manifest's directory.
     root: PathBuf,
-    files: Vec<(PathBuf, Content)>,
+    files: Vec<(PathBuf, FileState)>,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
-enum Content {
+enum FileState {
     Missing,
     /// A directory that was not listed, a socket, or a file that cannot be read.
     Present,
@@ -76,7 +76,7 @@ impl UsedFiles {
                     path.display()
                 )));
             }
-            let content = Content::read(&path, root, usage == FileUse::Read);
+            let content = FileState::read(&path, root, usage == FileUse::Read);
             used.push((path, content));
         }
         Ok(Self {
@@ -89,7 +89,7 @@ impl UsedFiles {
     /// Names the first file that has changed.
     pub(super) fn check(&self) -> io::Result<()> {
         for (path, content) in &self.files {
-            let current = Content::read(path, &self.root, matches!(content, Content::Names(_)));
+            let current = FileState::read(path, &self.root, matches!(content, FileState::Names(_)));
             if current != *content {
                 return Err(io::Error::other(describe_change(path, content, &current)));
             }
@@ -98,9 +98,9 @@ impl UsedFiles {
     }
 }
 
-fn describe_change(path: &Path, before: &Content, after: &Content) -> String {
+fn describe_change(path: &Path, before: &FileState, after: &FileState) -> String {
     let path = path.display();
-    if let (Content::Names(before), Content::Names(after)) = (before, after)
+    if let (FileState::Names(before), FileState::Names(after)) = (before, after)
         && let Some(name) = after.difference(before).next()
     {
         return format!("`prepare` lists {path}, which has a new entry `{name}`");
@@ -108,7 +108,7 @@ fn describe_change(path: &Path, before: &Content, after: &Content) -> String {
     format!("{path} has changed")
 }
 
-impl Content {
+impl FileState {
     fn read(path: &Path, root: &Path, is_listed: bool) -> Self {
         match fs::metadata(path) {
             Err(_) => Self::Missing,
