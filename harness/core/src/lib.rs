@@ -9,6 +9,7 @@ compile_error!(
 );
 
 pub mod call;
+pub mod catalog;
 pub mod driver;
 pub mod duration;
 pub mod endpoint;

@@ -5,10 +5,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use rehearsal_core::call::ReplyKind;
+use rehearsal_core::catalog::{Catalog, CatalogRow};
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::{CallId, Incarnation};
 use rehearsal_core::normalized::{NormalizedCall, Signature};
-use rehearsal_core::sql::{Catalog, CatalogRow};
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{AnsweredCall, Reason, SurveyedCall};
 use rehearsal_manifest::Manifest;

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use rehearsal_core::call::{PartitionUse, Payload};
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
 use rehearsal_core::redact::Redactor;
-use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::protocol::kafka::Api;
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
-use rehearsal_core::sql::Catalog;
 use rehearsal_core::sql::{Found, Sql};
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{CaptureSource, Manifest, Pattern, Stage};

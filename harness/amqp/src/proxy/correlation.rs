@@ -1,9 +1,9 @@
 //! Extracts IDs from AMQP calls and matches the calls against stages.
 
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
-use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
     CallContext, Correlate, IdCandidate, Item, Subject, subjects_from_ids,

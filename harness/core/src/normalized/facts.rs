@@ -202,8 +202,8 @@ impl Columns {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalog::Catalog;
     use crate::normalized::{NormalizedCall, Signature};
-    use crate::sql::Catalog;
 
     fn examined(sql: &str) -> NormalizedCall {
         NormalizedCall {

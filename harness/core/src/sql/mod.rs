@@ -4,12 +4,10 @@
 mod access;
 mod assignments;
 mod canonical;
-mod catalog;
 mod executed;
 mod kind;
 mod lexer;
 mod mysql;
-mod references;
 mod rows;
 mod split;
 mod updated_columns;
@@ -24,7 +22,6 @@ pub use assignments::ValuePart;
 use canonical::Canonical;
 pub use canonical::Found;
 pub use canonical::NameScope;
-pub use catalog::{Catalog, CatalogRow};
 pub use kind::CopyFormat;
 pub use kind::StatementKind;
 pub use kind::search_path_schema;
@@ -35,7 +32,7 @@ pub use rows::Cell;
 use rows::Rows;
 pub use split::prepared_text;
 pub use split::split;
-use updated_columns::updated_columns;
+pub(crate) use updated_columns::updated_columns;
 
 /// The text of a statement or a pattern. All executions of a prepared statement share one `Sql`
 /// value, so the statement is parsed only once.

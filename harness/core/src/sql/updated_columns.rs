@@ -4,7 +4,7 @@ use super::lexer::{Lexer, Token};
 
 /// Returns the columns of `table` that the `update` statements in `sql` assign to, including those
 /// inside a `with` clause. `table` has no schema.
-pub(super) fn updated_columns(sql: &str, table: &str) -> Vec<String> {
+pub(crate) fn updated_columns(sql: &str, table: &str) -> Vec<String> {
     let tokens: Vec<Token<'_>> = Lexer::new(sql).map(|(token, _)| token).collect();
     let starts = (0..tokens.len()).filter(|at| tokens[*at].is("update"));
     let lists = starts.filter_map(|at| set_list(&tokens[at + 1..], table));

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_clock::Time;
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::rows::{LoadError, Tables};
-use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::sample::Sample;
 use rehearsal_manifest::{Manifest, SubmitSample};
 use rehearsal_process::ProcessSpec;

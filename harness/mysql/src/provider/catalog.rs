@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use rehearsal_core::sql::{Catalog, CatalogRow, MySqlDialect};
+use rehearsal_core::catalog::{Catalog, CatalogRow};
+use rehearsal_core::sql::MySqlDialect;
 
 use super::state::SYSTEM_DATABASES;
 use crate::client::{Client, QueryError, quote_name, texts};

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::rows::{LoadError, Shift, Tables};
-use rehearsal_core::sql::{Catalog, MySqlDialect};
+use rehearsal_core::sql::MySqlDialect;
 use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_proxy::dependency::{

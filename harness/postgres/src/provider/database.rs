@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use rehearsal_core::catalog::{Catalog, CatalogRow};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::rows::{LoadError, Shift, Tables};
-use rehearsal_core::sql::{Catalog, CatalogRow};
 use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_process::Logs;

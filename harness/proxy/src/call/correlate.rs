@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
-use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 
 use super::{ConfirmedEffect, IdCandidate, Item, Reply, Subject};

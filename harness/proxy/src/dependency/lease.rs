@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 use rehearsal_clock::Obstacle;
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::ids::Caller;
 use rehearsal_core::ids::{CallId, DependencyName};
 use rehearsal_core::rows::{LoadError, Shift, Tables};
-use rehearsal_core::sql::Catalog;
 use rehearsal_core::state::Store;
 
 use super::runtime::ProtocolRuntime;

@@ -1,9 +1,9 @@
 //! Correlates HTTP requests with messages by the IDs in their bodies, headers and paths.
 
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
-use rehearsal_core::sql::Catalog;
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{

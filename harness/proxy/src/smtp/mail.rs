@@ -4,10 +4,10 @@ use bytes::Bytes;
 #[cfg(feature = "smtp")]
 use mail_parser::{MessageParser, MessagePart, MimeHeaders as _};
 use rehearsal_core::call::Payload;
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
-use rehearsal_core::sql::Catalog;
 #[cfg(feature = "smtp")]
 use rehearsal_core::state::digest;
 use rehearsal_core::timestamps::mask_timestamps;

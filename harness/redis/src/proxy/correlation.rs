@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
-use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::lookup;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_manifest::protocol::redis::RedisConfig;

@@ -3,10 +3,10 @@
 //! A call can involve several messages. Each batch entry and each received message is correlated
 //! separately, as its own [`Subject`].
 
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::{Facts, Signature};
-use rehearsal_core::sql::Catalog;
 use rehearsal_manifest::{CaptureSource, CorrelationRule, Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
     CallContext, ConfirmedEffect, Correlate, IdCandidate, Subject, subjects_from_ids,

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rehearsal_core::catalog::Catalog;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::NormalizedCall;
-use rehearsal_core::sql::Catalog;
 use rehearsal_proxy::intercept::Call;
 use rustc_hash::FxHashSet;
 

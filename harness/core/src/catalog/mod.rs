@@ -7,18 +7,19 @@
 //! Schemas and overloads are ignored, so objects with the same name count as one. A function that the
 //! catalog lacks is built in, and uses no table.
 
+mod references;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::references::{
+use self::references::{
     Operation, References, defined_object, is_among, partitioned_table, qualified_name, unqualified,
 };
-use super::{may_write, updated_columns};
 use crate::footprint::Footprint;
 use crate::normalized::tokenize::{tokens, word};
 use crate::normalized::{Facts, StatementFacts, Verb, calls_function};
+use crate::sql::{may_write, updated_columns};
 
 /// Statements that count as writes, but change no table.
 const MAINTENANCE: &str = "analyze checkpoint notify vacuum";
