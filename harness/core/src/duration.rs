@@ -59,6 +59,11 @@ pub fn parse_nonzero(text: &str) -> Result<Duration, DurationError> {
     Ok(duration)
 }
 
+/// Formats a duration in seconds with one decimal.
+pub fn format_seconds(duration: Duration) -> String {
+    format!("{:.1} s", duration.as_secs_f64())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The state that a call may use. It is derived from the request, so a write that has changed
 /// nothing still counts. The default uses nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Footprint {
     /// Each name is a table without its schema, a Redis key, a bucket or an HTTP path. IDs are

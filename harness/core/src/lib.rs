@@ -15,6 +15,7 @@ pub mod duration;
 pub mod endpoint;
 pub mod env_file;
 pub mod escape;
+pub mod evidence;
 pub mod excerpt;
 pub mod footprint;
 pub mod ids;

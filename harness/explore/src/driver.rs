@@ -7,21 +7,18 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use rehearsal_engine::rehearsal::{Environment, RehearsalError};
-use rehearsal_run::Interrupt;
+use rehearsal_run::{Interrupt, Slot};
+use rehearsal_verdict::behavior::Behavior;
+use rehearsal_verdict::plan::selection;
+use rehearsal_verdict::{
+    Analysis, Effort, Missing, Outcome, Recording, Request, TestCase, TestPlan, analyze, findings,
+};
 
-use crate::judge::health::are_workers_idle;
-use crate::model::coverage::Gap;
-use crate::model::error::ExploreError;
-use crate::model::outcome::Outcome;
-use crate::model::point::{TestCase, select};
-use crate::model::request::Request;
-use crate::observe::behavior::Behavior;
-use crate::plan::selection;
-use crate::plan::{Scope, TestPlan, combine, order_pairs, trace_coverage};
-use crate::report::exploration::Exploration;
-use crate::report::finding::findings;
-use crate::report::results::{OutcomeLog, Outcomes};
-use crate::run::tester::Tester;
+use crate::error::ExploreError;
+use crate::exploration::Exploration;
+use crate::observe::recorder::{FirstRuns, Recorder, run_first_controls, run_jobs};
+use crate::results::{OutcomeLog, Outcomes, save_recording};
+use crate::run::tester::{Tested, Tester, run_concurrent};
 use crate::run::trial::{Inspection, Suspicion};
 use crate::system::clock::now;
 
@@ -91,24 +88,74 @@ fn run(
     let started = now();
     on_progress(Progress::Controls);
     let mut on_repeat = || on_progress(Progress::FreshControls);
-    let behavior = Arc::new(Behavior::observe(
-        environment,
-        request,
-        interrupt,
-        &mut on_repeat,
-    )?);
-    let (sender, suspicions) = channel();
-    let tester = Tester::new(&behavior, interrupt, sender)?;
-    let mut plan = make_plan(&behavior, &tester)?;
-    if let Some(id) = &request.point {
-        // The ID of a pair of faults has the form `FIRST-SECOND`. A pair is planned from the
-        // outcome of its first fault, so that fault is tested alone first.
-        let first = id.split('-').next().unwrap_or_default();
-        let test = select(std::mem::take(&mut plan.tests), first);
-        plan.tests = vec![test.ok_or_else(|| ExploreError::UnknownPoint(id.clone()))?];
+    let (context, first) = run_first_controls(environment, request, interrupt, &mut on_repeat)?;
+    let FirstRuns {
+        mut recording,
+        baseline,
+        afterward,
+    } = first;
+    let behavior =
+        baseline.and_then(|baseline| Behavior::new(environment.manifest(), &recording, baseline));
+    let exploration = behavior.map_err(ExploreError::from).and_then(|behavior| {
+        let recorder = Recorder::new(context, behavior, &recording, &afterward);
+        let recorder = add_concurrent_runs(recorder, &mut recording, interrupt)?;
+        let control_time = now() - started;
+        test(
+            &recorder,
+            &mut recording,
+            control_time,
+            done,
+            interrupt,
+            on_progress,
+        )
+    });
+    // Control runs that allow no test may do so under another `explore.ignore`.
+    if matches!(exploration, Ok(_) | Err(ExploreError::Judge(_))) {
+        save_recording(&recording)?;
     }
+    exploration
+}
+
+/// Finds the crash points of the loads with several messages.
+fn add_concurrent_runs(
+    recorder: Recorder,
+    recording: &mut Recording,
+    interrupt: &Interrupt,
+) -> Result<Arc<Recorder>, ExploreError> {
+    let mut recorder = Arc::new(recorder);
+    for load in recorder.behavior.concurrent_loads() {
+        let (runs, judgments): (Vec<_>, Vec<_>) = run_concurrent(&recorder, &load, interrupt)?
+            .into_iter()
+            .unzip();
+        recording
+            .concurrent
+            .extend(runs.into_iter().map(|run| (load.clone(), run)));
+        let only =
+            Arc::get_mut(&mut recorder).expect("both jobs have returned, and dropped their clones");
+        let traces = judgments
+            .into_iter()
+            .map(|judgment| judgment.into_trace(&load));
+        only.behavior
+            .add_concurrent_runs(&load, traces.collect::<Result<_, _>>()?);
+    }
+    Ok(recorder)
+}
+
+/// Plans the tests, runs them, and judges the recording.
+fn test(
+    recorder: &Arc<Recorder>,
+    recording: &mut Recording,
+    control_time: Duration,
+    done: &Outcomes,
+    interrupt: &Interrupt,
+    on_progress: &mut dyn FnMut(Progress<'_>),
+) -> Result<Exploration, ExploreError> {
+    let Recorder {
+        context, behavior, ..
+    } = &**recorder;
+    let request = &context.request;
+    let mut plan = behavior.plan(&context.environment.file_access())?;
     let singles: Vec<TestCase> = plan.for_shard(request.shard).into_iter().cloned().collect();
-    let control_time = now() - started;
     let reused = singles
         .iter()
         .filter(|test| done.contains_key(&test.key()))
@@ -124,16 +171,13 @@ fn run(
             / count(2 * behavior.baseline.workloads.len() + 2),
         limit: request.until,
     });
+    let (sender, suspicions) = channel();
     let mut run = Run {
-        behavior: &behavior,
-        tester: &tester,
+        recorder,
+        tester: Tester::new(recorder, interrupt, sender),
+        recording,
         done,
-        log: OutcomeLog::create(
-            &request.directory,
-            &plan,
-            environment.manifest(),
-            request.shard,
-        )?,
+        log: OutcomeLog::create(&request.directory, &plan, context.manifest(), request.shard)?,
         started: now(),
         outcomes: Vec::new(),
         total: 0,
@@ -142,91 +186,35 @@ fn run(
         on_progress,
     };
     run.test_all(&singles)?;
+    run.recording.is_complete = run.recording.tests.len() == singles.len();
     if let Some(max_pairs) = request.pairs {
-        let mut pairs = order_pairs(
-            run.outcomes.iter().flat_map(Outcome::pairs).collect(),
-            request.seed,
-        );
-        if let Some(id) = &request.point {
-            pairs = Vec::from_iter(select(pairs, id));
-        }
+        let mut pairs = behavior.pairs_after(&run.outcomes);
         // The count includes the pairs that the limit leaves untested.
         plan.pairs = pairs.len();
         pairs.truncate(max_pairs);
         run.test_all(&pairs)?;
     }
-    behavior
-        .baseline
-        .record_comparison(environment.manifest(), &mut plan.coverage);
-    plan.coverage.add_file_access(&environment.file_access());
     // Source lines cost another run for each kind, so only those with a finding get them.
-    let failing: Vec<_> = findings(&plan, &run.outcomes)
-        .iter()
-        .map(|finding| finding.tests[0].kind.clone())
-        .collect();
-    behavior.attach_sources(&mut plan.flows, &failing, interrupt);
+    let failing = findings(&plan, &run.outcomes).into_iter();
+    let failing = failing.map(|finding| finding.tests[0].kind.clone());
+    run.recording.sources = recorder.find_sources(failing.collect(), interrupt);
+    run.recording.file_access = context.environment.file_access();
+    let pairs = plan.pairs;
+    plan = run.judge_again(interrupt)?;
+    // The recording lacks the tests of a run that this one resumes, and so their pairs.
+    plan.pairs = pairs;
     run.log.save_plan(&plan)?;
     Ok(Exploration {
         interrupted: interrupt.is_raised() && run.outcomes.len() < run.total,
-        tested: run.tested,
-        duration: now() - run.started,
+        effort: Effort {
+            tested: run.tested,
+            duration: now() - run.started,
+            control_time,
+        },
         outcomes: run.outcomes,
-        timings: behavior.context.timings.clone(),
-        control_time,
+        timings: context.timings.clone(),
         plan,
     })
-}
-
-/// Chooses the tests, and records what they leave uncovered.
-fn make_plan(behavior: &Behavior, tester: &Tester) -> Result<TestPlan, ExploreError> {
-    let Behavior {
-        context,
-        baseline,
-        flows,
-        equivalent_kinds,
-        ..
-    } = behavior;
-    let manifest = context.manifest();
-    let request = &context.request;
-    let scope = Scope {
-        manifest,
-        request,
-        routine: &context.routine(),
-    };
-    let coverages = flows.iter().map(|flow| {
-        trace_coverage(
-            scope,
-            tester.first_traces(flow.kind.as_ref()),
-            |dependency| baseline.has_keys_in(dependency),
-        )
-    });
-    let mut coverage = coverages
-        .reduce(combine)
-        .expect("there is a kind of message");
-    coverage.jobs = behavior.job_coverage();
-    coverage.equivalent_kinds.clone_from(equivalent_kinds);
-    baseline.record_comparison(manifest, &mut coverage);
-    let uncompared = crate::plan::uncompared::find(manifest, flows, &coverage);
-    coverage.gaps.extend(uncompared);
-    coverage.add_file_access(&context.environment.file_access());
-    if baseline.has_unawaited_job {
-        coverage.gaps.push(Gap::NotAwaited);
-    }
-    if are_workers_idle(manifest, flows) {
-        coverage.gaps.push(Gap::NoWork);
-    }
-    let mut plan = TestPlan::new(scope, tester.traces(), flows.clone(), coverage);
-    plan.add_startup_races(scope, &baseline.startup);
-    // The planners of the other faults give their own reasons.
-    plan.explain_untested(&request.fault_kinds, |_| Gap::NoConflict);
-    if request.takes_shortcuts() && !request.each_call {
-        selection::reduce(&mut plan);
-        plan.explain_untested(&request.fault_kinds, Gap::LeftOut);
-    }
-    if plan.tests.is_empty() {
-        return Err(ExploreError::NoPoints(plan.coverage.gaps));
-    }
-    Ok(plan)
 }
 
 fn count(number: usize) -> u32 {
@@ -235,8 +223,9 @@ fn count(number: usize) -> u32 {
 
 /// The tests of an exploration as they finish.
 struct Run<'a> {
-    behavior: &'a Behavior,
-    tester: &'a Tester,
+    recorder: &'a Arc<Recorder>,
+    tester: Tester,
+    recording: &'a mut Recording,
     done: &'a Outcomes,
     log: OutcomeLog,
     started: Instant,
@@ -250,7 +239,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// Runs `tests` in parallel, and appends their outcomes in the same order.
     fn test_all(&mut self, tests: &[TestCase]) -> Result<(), ExploreError> {
-        let request = &self.behavior.context.request;
+        let request = &self.recorder.context.request;
         self.total += tests.len();
         let mut outcomes = BTreeMap::new();
         let mut pending = Vec::new();
@@ -262,10 +251,11 @@ impl Run<'_> {
                 // Only the requested test is inspected. If that is a pair, its first fault runs
                 // alone before it, as an ordinary test.
                 None if request.inspect && test.then.is_some() == request.pairs.is_some() => {
-                    let outcome = self.tester.inspect(test, |inspection| {
+                    let Tested { recorded, outcome } = self.tester.inspect(test, |inspection| {
                         (self.on_progress)(Progress::Inspecting(inspection));
                     });
                     self.log.append(&outcome)?;
+                    self.recording.tests.push(recorded);
                     outcomes.insert(index, outcome);
                 }
                 None => pending.push((index, test.clone())),
@@ -274,24 +264,26 @@ impl Run<'_> {
         // Pairs have an order of their own.
         if tests.iter().all(|test| test.then.is_none()) {
             selection::order(&mut pending, |test| {
-                self.behavior.flow_of(test.kind.as_ref())
+                self.recorder.behavior.flow_of(test.kind.as_ref())
             });
         }
         let deadline = request.until.map(|until| self.started + until);
         let on_progress = RefCell::new(&mut *self.on_progress);
-        let environment = &self.behavior.context.environment;
+        let environment = &self.recorder.context.environment;
         let on_tick = || {
             let suspicions = self.suspicions.try_iter();
             for suspicion in suspicions.filter(|_| environment.check_disks().is_ok()) {
                 on_progress.borrow_mut()(Progress::Suspected(&suspicion));
             }
         };
-        for (index, outcome) in self.tester.run_tests(pending, deadline, None, on_tick) {
+        for (index, Tested { recorded, outcome }) in
+            self.tester.run_tests(&pending, deadline, None, on_tick)
+        {
             // A full disk may have caused this outcome, so it is neither shown nor saved for `--resume`.
             if environment.check_disks().is_err() {
                 continue;
             }
-            let outcome = outcome.unwrap_or_else(|error| Outcome::error(&tests[index], &error));
+            self.recording.tests.push(recorded);
             self.log.append(&outcome)?;
             self.tested += 1;
             let done = self.outcomes.len() + outcomes.len() + 1;
@@ -307,5 +299,54 @@ impl Run<'_> {
         }
         self.outcomes.extend(outcomes.into_values());
         Ok(())
+    }
+
+    /// Replaces the outcomes with those of the whole recording, and returns its plan.
+    ///
+    /// A control run that came after a test applies to that test too. The results therefore do not
+    /// depend on the order of the tests, and equal those of `rehearse analyze`.
+    fn judge_again(&mut self, interrupt: &Interrupt) -> Result<TestPlan, ExploreError> {
+        let Analysis { plan, outcomes, .. } = loop {
+            let mut analysis = analyze(self.recorder.context.manifest(), self.recording)?;
+            let mut has_more = false;
+            for missing in std::mem::take(&mut analysis.missing) {
+                has_more |= self.supply(missing, interrupt)?;
+            }
+            if !has_more {
+                break analysis;
+            }
+        };
+        let judged = outcomes
+            .into_iter()
+            .map(|outcome| (outcome.test.key(), outcome));
+        let mut judged: Outcomes = judged.collect();
+        for outcome in &mut self.outcomes {
+            if let Some(last) = judged.remove(&outcome.test.key()) {
+                // A later line of the log replaces an earlier one.
+                if last != *outcome {
+                    self.log.append(&last)?;
+                }
+                *outcome = last;
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Adds what is `missing` to the recording, as far as that is possible. Returns whether it is worth
+    /// judging again.
+    fn supply(&mut self, missing: Missing, interrupt: &Interrupt) -> Result<bool, ExploreError> {
+        Ok(match missing {
+            Missing::Control(control) if !interrupt.is_raised() => {
+                let recorder = Arc::clone(self.recorder);
+                let job =
+                    move |slot: &Slot| recorder.record(vec![control], &recorder.context, slot);
+                match run_jobs(vec![job], interrupt) {
+                    Err(ExploreError::Interrupted) => false,
+                    result => result.map(|_| true)?,
+                }
+            }
+            Missing::Time(test) => self.recording.set_out_of_time(&test),
+            Missing::Control(_) | Missing::Concurrent(_) | Missing::Test(_) => false,
+        })
     }
 }

@@ -36,6 +36,7 @@ pub use error::problem::{Expected, ManifestErrorKind, ManifestProblem};
 pub use error::tls::TlsOptionError;
 pub use error::{InvalidManifest, ManifestError};
 pub use manifest::Manifest;
+pub use manifest::saved::{RestoreError, SavedManifest};
 pub use reader::query::{Query, QueryError};
 pub use reference::{reference_page, schema};
 pub use rehearsal_core::endpoint::Endpoint;

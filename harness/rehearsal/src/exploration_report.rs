@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_explore::{Outcome, ReasonId, Summary, TestKey};
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
     Cell, Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
 };
 use rehearsal_run::finding::Fact;
 use rehearsal_run::{Exit, Shard};
+use rehearsal_verdict::{Outcome, ReasonId, Summary, TestKey};
 
 /// The ID of the evidence that `--check` adds if the exploration sees less than before.
 const UNCHECKED: &str = "no-longer-checked";
@@ -60,12 +60,7 @@ pub fn to_results(
         let evidence = Evidence::new(Exit::Failed, format!("{status}: {text}"));
         result.evidence.push(evidence.with_finding(UNCHECKED));
     }
-    let verdicts = summary
-        .outcomes
-        .iter()
-        .map(|outcome| summary.verdict_of(outcome));
-    let verdicts = verdicts.chain(result.evidence.iter().map(|evidence| evidence.verdict));
-    result.exit = verdicts.fold(Exit::Passed, Exit::max);
+    result.exit = result.exit.max(summary.verdict());
     if let Some(shortfall) = summary.shortfall(shard)
         && result.exit == Exit::Passed
     {

@@ -52,12 +52,12 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 /// The options and the results of [`Harness::explore`].
 pub mod explore {
     pub use rehearsal_core::state::StoreKind;
-    pub use rehearsal_explore::{
-        BadField, Change, Coverage, CrashPoint, DamageKey, Difference, DifferenceKind, Direction,
-        Expectation, FaultKind, Finding, FollowUp, Gap, Mark, MarkReason, Obstacle,
+    pub use rehearsal_manifest::presets::Shape;
+    pub use rehearsal_verdict::{
+        BadField, Change, Coverage, CrashPoint, DamageKey, Damaged, Difference, DifferenceKind,
+        Direction, Expectation, FaultKind, Finding, FollowUp, Gap, Mark, MarkReason, Obstacle,
         Outcome as TestOutcome, Owner, Phase, ReasonId, Site, TestCase,
     };
-    pub use rehearsal_manifest::presets::Shape;
 
     pub use crate::api::{Exploration, ExploreOptions};
 }

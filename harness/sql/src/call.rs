@@ -4,11 +4,10 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
+use rehearsal_core::evidence::Conflict;
 use rehearsal_core::redact::{Redactor, Source};
 use rehearsal_core::sql::{Access, Lexer, Sql, StatementKind, may_write};
-use rehearsal_proxy::call::{
-    Conflict, DurableStatement, ProtocolRequest, ProtocolResponse, QueueEffect,
-};
+use rehearsal_proxy::call::{DurableStatement, ProtocolRequest, ProtocolResponse, QueueEffect};
 use rehearsal_proxy::intercept::{Reply, Request};
 use rehearsal_proxy::protocol::{INJECTED_ERROR_TEXT, truncate_line};
 

@@ -1,4 +1,4 @@
-//! `rehearse analyze`: checks a saved history against the rules, without running the system.
+//! `rehearse analyze`: judges a saved exploration or a saved history, without running the system.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -13,26 +13,53 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::warning;
 use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, explain_hints};
+use rehearsal_verdict::recording;
 
-use super::{CommandError, Console, ManifestArgument, VerboseArgument};
+use super::options::AcceptArguments;
+use super::{CommandError, Console, ManifestArgument, VerboseArgument, explore};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct AnalyzeArguments {
-    /// Path to a scenario's `history.jsonl`
-    #[arg(value_name = "HISTORY")]
-    history: PathBuf,
+    /// The directory of an exploration, its `recording.json.gz`, or a scenario's `history.jsonl`
+    #[arg(value_name = "PATH")]
+    path: PathBuf,
     #[command(flatten)]
     verbose: VerboseArgument,
     #[command(flatten)]
     manifest: ManifestArgument,
+    #[command(flatten)]
+    gate: AcceptArguments,
 }
 
 pub(super) fn analyze(
     arguments: &AnalyzeArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
+    let path = &arguments.path;
+    let recording = if path.is_dir() {
+        path.join(recording::FILE)
+    } else if path.to_string_lossy().ends_with(".json.gz") {
+        path.clone()
+    } else {
+        arguments.gate.reject("a history")?;
+        return analyze_history(arguments, console);
+    };
+    let sql = arguments.verbose.sql();
+    explore::analyze::analyze(
+        &recording,
+        &arguments.manifest,
+        &arguments.gate,
+        sql,
+        console,
+    )
+}
+
+fn analyze_history(
+    arguments: &AnalyzeArguments,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let manifest = Manifest::load(&arguments.manifest.path()).map_err(CommandError::invalid)?;
-    let entries = history::read(&arguments.history)
+    let entries = history::read(&arguments.path)
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     if let Some(Event::Began { system, .. }) = entries.first().map(|entry| &entry.event)
         && *system != manifest.name
@@ -144,7 +171,7 @@ fn describe_result(entries: &[Entry], check_result: &CheckResult, unfinished: &[
     // A history does not say which command recorded it, so this note must be true for all of them.
     let _ = writeln!(
         text,
-        "(`analyze` checks only the rules; unlike `explore`, it does not compare durable state with fault-free runs)"
+        "(a history shows only the rules; to compare durable state with fault-free runs, analyze a whole exploration)"
     );
     text
 }

@@ -68,8 +68,9 @@ Example:
   rehearse check features/crash.feature";
 
 pub(super) const ANALYZE: &str = "\
-Example:
-  rehearse analyze reports/latest/SCENARIO/history.jsonl";
+Examples:
+  rehearse analyze reports/latest                         Judge the last exploration again
+  rehearse analyze reports/latest/SCENARIO/history.jsonl  Check one history";
 
 pub(super) const SHOW: &str = "\
 Examples:

@@ -1,5 +1,6 @@
 //! `rehearse explore`: finds the crash points of a system and tests each one.
 
+pub(super) mod analyze;
 mod progress;
 mod scope;
 
@@ -15,17 +16,15 @@ use rehearsal::internal::{is_derived, to_results};
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::gate::{AcceptedFindings, GateResult, GatedRun, Status};
-use rehearsal_explore::{
-    Exploration, ExploreError, Mark, Outcomes, Request, Rerun, Section, Summary, explore as run,
-    resume,
-};
+use rehearsal_explore::{Exploration, ExploreError, Outcomes, explore as run, resume, save_report};
 use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_gherkin::report::{ReportOptions, Stream};
 use rehearsal_gherkin::{Evidence, RunInfo, RunResult};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard, command_line};
+use rehearsal_verdict::gate::{AcceptedFindings, GateResult, GatedRun, Status};
+use rehearsal_verdict::{Mark, Request, Rerun, Section, Summary};
 
 use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
@@ -145,13 +144,7 @@ pub(super) fn explore(
         }
     };
     // Compare with the accepted findings, print the results, and write the reports.
-    let run = GatedRun {
-        plan: &exploration.plan,
-        outcomes: &exploration.outcomes,
-        faults: &request.fault_kinds,
-        processes: &request.processes,
-        every: request.every,
-    };
+    let run = GatedRun::new(&exploration.plan, &exploration.outcomes, &request);
     let checked = check(&gate, &run);
     let summary = Summary {
         plan: &exploration.plan,
@@ -174,7 +167,7 @@ pub(super) fn explore(
         evidence: Vec::from_iter(interruption),
         duration: started.elapsed(),
     };
-    let exit = conclusion.write(gate, &info, &manifest, options, console)?;
+    let exit = conclusion.write(gate, &info, &manifest, Some(options), console)?;
     if !exploration.interrupted {
         ShardFile::finish(&request.directory).map_err(CommandError::harness_error)?;
     }
@@ -251,16 +244,21 @@ fn run_tests(
         run(environment, request, done, &interrupt, &mut |progress| {
             printer.print(&progress, console);
         })
-        .map_err(|error| CommandError {
-            exit: if is_gated {
-                error.exit_of_gate()
-            } else {
-                error.exit()
-            },
-            ..to_command_error(&error, sql)
-        })
+        .map_err(|error| to_gate_error(&error, sql, is_gated))
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
+}
+
+/// Like [`to_command_error`], with the exit code that the error has under `--check` if `is_gated`.
+fn to_gate_error(error: &ExploreError, sql: SqlDetail, is_gated: bool) -> CommandError {
+    CommandError {
+        exit: if is_gated {
+            error.exit_of_gate()
+        } else {
+            error.exit()
+        },
+        ..to_command_error(error, sql)
+    }
 }
 
 fn to_evidence(error: &CommandError) -> Evidence {
@@ -293,10 +291,10 @@ fn print_results(
     console: &mut Console,
 ) -> Result<(), CommandError> {
     let sql = arguments.verbose.sql();
-    let full_report = summary.save(exploration, &request.directory);
+    let full_report = save_report(summary, &exploration.effort, &request.directory);
     let full_report = full_report.map_err(CommandError::harness_error)?;
     print_findings(summary, sql, console);
-    let mut text = summary.tests(exploration, sql);
+    let mut text = summary.tests(&exploration.effort, sql);
     let planned = exploration.plan.for_shard(request.shard).len();
     let untested = planned.saturating_sub(exploration.outcomes.len());
     if untested > 0 && request.until.is_some() && !exploration.interrupted {
@@ -365,13 +363,14 @@ struct Conclusion<'a> {
 }
 
 impl Conclusion<'_> {
-    /// Writes the reports, applies `--accept` and prints the verdict. Returns the verdict.
+    /// Writes the reports if there are `options`, applies `--accept` and prints the verdict. Returns the
+    /// verdict.
     fn write(
         self,
         files: AcceptedFiles<AcceptedFindings>,
         info: &RunInfo,
         manifest: &Path,
-        options: ReportOptions,
+        options: Option<ReportOptions>,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
         // A test with a harness error may have been the only one to show a finding.
@@ -385,7 +384,9 @@ impl Conclusion<'_> {
         let tests = Some((&self.summary, self.shard));
         let results = to_results(info, manifest, tests, self.evidence, self.duration);
         let exit = results.result.exit;
-        let written = write_reports(&results, options, console);
+        let written = options.map_or(Exit::Passed, |options| {
+            write_reports(&results, options, console)
+        });
         files.save(
             exit,
             is_complete,
@@ -516,7 +517,13 @@ pub(super) fn merge(
         evidence: problems,
         duration,
     };
-    conclusion.write(files, &info, &system.manifest.path(), options, console)
+    conclusion.write(
+        files,
+        &info,
+        &system.manifest.path(),
+        Some(options),
+        console,
+    )
 }
 
 /// Returns the text that is printed at the start of a run, which lists the options in effect.

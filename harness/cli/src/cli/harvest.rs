@@ -11,7 +11,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::state::describe_file_store;
 use rehearsal_core::text::{plural, short_list};
 use rehearsal_engine::rehearsal::RehearsalInfo;
-use rehearsal_explore::{Replay, Request};
+use rehearsal_explore::Replay;
 use rehearsal_gherkin::{RunInfo, RunOptions, new_run_id};
 use rehearsal_harvest::{
     Candidate, HarvestError, Recorded, RecordingOptions, Store, describe_partial_failures,
@@ -22,6 +22,7 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::is_sample;
 use rehearsal_run::scheduler::block_on;
 use rehearsal_run::{Exit, Interrupt};
+use rehearsal_verdict::Request;
 
 use super::explore::to_command_error;
 use super::options::SystemArguments;

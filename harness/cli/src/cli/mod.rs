@@ -110,10 +110,12 @@ enum Command {
     /// Run the language server for feature files and manifests
     #[command(after_long_help = examples::LSP)]
     Lsp(lsp::LspArguments),
-    /// Check a scenario's saved event history for violations without starting the system
+    /// Judge a saved exploration or history again, without starting the system
     ///
-    /// This command checks only the rules. Unlike `explore`, it does not compare the stored data
-    /// with a run without faults. A test that failed in `explore` can therefore pass here.
+    /// An exploration is judged with the `explore` section that the manifest has now, so you can try
+    /// an entry of `explore.ignore`. If that takes a run which was not recorded, the output names it.
+    ///
+    /// A single history is checked only against the rules, and not compared with a run without faults.
     #[command(after_long_help = examples::ANALYZE)]
     Analyze(analyze::AnalyzeArguments),
     /// Show the timeline of a scenario

@@ -100,6 +100,16 @@ pub(super) struct AcceptArguments {
 }
 
 impl AcceptArguments {
+    /// Fails if `--check` or `--accept` is given for `subject`, which has no complete set of results.
+    pub(super) fn reject(&self, subject: &str) -> Result<(), CommandError> {
+        if self.check.is_none() && self.accept.is_none() {
+            return Ok(());
+        }
+        Err(CommandError::invalid(miette::miette!(
+            "`--check` and `--accept` cannot be used with {subject}"
+        )))
+    }
+
     /// Reads the files before the run starts. Reading fails if another command wrote a file, so
     /// `--accept` never overwrites that command's results.
     pub(super) fn open<T: AcceptedFile>(

@@ -9,8 +9,8 @@ use miette::miette;
 use rehearsal::internal::steps::finding_as_scenario;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::{Finding, Owner, findings};
 use rehearsal_run::{Exit, command_line};
+use rehearsal_verdict::{Finding, Owner, findings};
 
 use super::{Application, CommandError, Console, FEATURES, ManifestArgument, REPORTS};
 

@@ -23,6 +23,10 @@ fn module_files(module: &Path) -> Vec<PathBuf> {
 /// Returns the files that `word` refers to, or `None` if `word` is not a path.
 fn resolve_path(word: &str) -> Option<Vec<PathBuf>> {
     let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
+    if word.starts_with("cases/") {
+        let expect = cli.join("..").join(word).join("expect");
+        return expect.exists().then(|| vec![expect]);
+    }
     let modules = if word.contains("/src/") || word.starts_with("fixtures/") {
         vec![cli.join("..").join(word.trim_end_matches(".rs"))]
     } else if word.starts_with("acceptance/") {

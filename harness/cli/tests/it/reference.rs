@@ -321,7 +321,7 @@ fn json_page_describes_every_field() {
             "FindingReport",
         ),
         ("--list", "", "cli/src/cli/list.rs", "ListedScenario"),
-        ("explore", "", "explore/src/model/outcome.rs", "Outcome"),
+        ("explore", "", "verdict/src/model/outcome.rs", "Outcome"),
         ("mutate", "", MUTANTS, "Results"),
         ("mutate", "mutants.", MUTANTS, "MutantResult"),
         ("mutate", "", MUTANTS, "MutantRun"),

@@ -191,30 +191,6 @@ fn explorer_reads_the_time_in_one_place() {
 }
 
 #[test]
-fn explorer_decisions_have_no_effects() {
-    let effects = Regex::new(r"\b(observe|run|clock|deployment|results)::").unwrap();
-    let sources = &crates()["explore"];
-    for pure in [
-        "model",
-        "compare",
-        "plan",
-        "judge",
-        "system/activity.rs",
-        "report/shape.rs",
-        "report/finding.rs",
-    ] {
-        let files: Vec<_> = sources
-            .iter()
-            .filter(|(path, _)| path.starts_with(pure))
-            .collect();
-        assert!(!files.is_empty(), "`{pure}` does not exist");
-        for (path, code) in files {
-            assert!(!effects.is_match(code), "{} has effects", path.display());
-        }
-    }
-}
-
-#[test]
 fn checker_and_protocols_depend_only_on_lower_layers() {
     let protocol_layer = [
         "core",
@@ -232,6 +208,7 @@ fn checker_and_protocols_depend_only_on_lower_layers() {
         ]
         .map(|name| (name, &protocol_layer[..])),
     );
+    allowed.push(("verdict", &["core", "manifest", "checker", "run"]));
     allowed.push(("test-support", &[]));
     let dependency = Regex::new(r"(?m)^rehearsal-([a-z0-9-]+)").unwrap();
     let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

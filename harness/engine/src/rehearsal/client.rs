@@ -33,11 +33,12 @@ use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::messages::{Contents, key_of, slug_of, uuid_of};
-use super::observer::{Observer, RejectionCause};
+use super::observer::Observer;
 use super::plan::Plan;
 use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
+use rehearsal_core::evidence::RejectionCause;
 
 /// How long the client waits for a reply that a fault may be blocking.
 const FAULT_REPLY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use rehearsal_clock::Time;
 use rehearsal_core::catalog::Catalog;
 use rehearsal_core::driver::ContainerSettings;
+use rehearsal_core::evidence::StoredWork;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::rows::{LoadError, Tables};
 use rehearsal_manifest::sample::Sample;
@@ -19,8 +20,7 @@ use rehearsal_process::ProcessSpec;
 use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{
-    Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
-    SqlDatabase, StoredWork,
+    Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep, SqlDatabase,
 };
 use serde_json::Value;
 

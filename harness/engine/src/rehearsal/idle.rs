@@ -34,7 +34,7 @@ use super::coordinator::{CONSUMER_IDLE_AFTER, Coordinator, TIMER_IDLE_AFTER};
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::idle_report::IdleReport;
-use super::not_idle::{IdleError, NotIdle, ProgressStatus, Reason};
+use super::not_idle::{IdleError, NotIdle, ProgressStatus};
 use super::observer::Observer;
 use super::process_error::ProcessError;
 use super::processes::Processes;
@@ -42,6 +42,7 @@ use super::progress::Progress;
 use super::queue_admin::{QueueAdmin, QueueTotals};
 use super::resources::Resources;
 use super::settling::SettleTimer;
+use rehearsal_core::evidence::Reason;
 
 /// How often to check the queues while no new history entries arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -14,8 +14,10 @@ use rehearsal_manifest::Manifest;
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::index::{FailedCall, HistoryIndex};
-use super::not_idle::{ExplainedReason, Reason, format_seconds};
+use super::not_idle::ExplainedReason;
 use super::resources::Resources;
+use rehearsal_core::duration::format_seconds;
+use rehearsal_core::evidence::Reason;
 
 /// Adds context from the history to the reasons why the system is not idle.
 pub(super) struct IdleReport {

@@ -59,6 +59,7 @@ use rehearsal_checker::check::{CheckResult, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
 use rehearsal_checker::model::Delivery;
 use rehearsal_checker::timeline::Record;
+use rehearsal_core::evidence::{AnsweredCall, FileAccess, Hit, Reason, SurveyedCall};
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{
     CallId, DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName,
@@ -86,21 +87,19 @@ pub use client::{Client, ClientResponse, Submission, SubmissionRequest};
 pub use commands::OperatorOutput;
 pub use consumption::ConsumptionMode;
 pub use error::{BacklogError, RehearsalError};
-pub use rehearsal_proxy::call::Conflict;
 pub use rehearsal_proxy::dependency::Partitioning;
 
 pub use coordinator::{
-    AnsweredCall, DeliveryOrder, ErrorReply, ExpireError, Hit, LooseEnds, Payloads, RecordedCall,
-    ServiceRequest, SurveyedCall,
+    DeliveryOrder, ErrorReply, ExpireError, LooseEnds, Payloads, RecordedCall, ServiceRequest,
 };
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
-pub use files::{FileAccess, FilesError, RefusedWrite};
+pub use files::FilesError;
 pub use messages::message_placeholders;
 pub use network::{NetworkError, Sighting, read_sightings};
-pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
-pub use observer::{Observer, RejectionCause};
+pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus};
+pub use observer::Observer;
 pub use operator::{Operator, OperatorError};
 pub use overrides::Overrides;
 pub use plan::{ExpectedExit, Plan, PlanError};

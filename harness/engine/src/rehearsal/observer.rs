@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rehearsal_checker::check::{Account, Evidence, Ledger, count_each};
 use rehearsal_checker::history::{CallGroup, Entry, Event, Tally};
+use rehearsal_core::evidence::RejectionCause;
 use rehearsal_core::ids::{
     CallId, Caller, DependencyName, Incarnation, MessageName, RoleName, StageName,
 };
@@ -26,24 +27,6 @@ type ProcessFilter<'a> = (&'a RoleName, Option<u32>);
 
 /// The number of log lines that are shown when a process fails.
 const OUTPUT_TAIL_LINES: usize = 10;
-
-/// The reason why a submission returned no job ID.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RejectionCause {
-    /// The system rejected the submission or did not reply in time.
-    System,
-    /// A fault replied in place of the system, or dropped the call or its reply.
-    Scenario,
-    /// The process that should reply is suspended or held at a stage.
-    Harness,
-    /// The system accepted the submission, but the manifest's selector does not find the job ID.
-    Manifest,
-    /// The system replied with a status such as 404 or 405, and has not accepted any submission.
-    /// The request in the manifest is probably wrong.
-    Request,
-    /// The `submit` command failed, although no fault has been injected.
-    Command,
-}
 
 /// Answers questions about what has happened so far.
 pub struct Observer {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
-use rehearsal_manifest::protocol::{CallPattern, Capability};
-use rehearsal_manifest::{Manifest, Process, Provide};
+use rehearsal_manifest::protocol::CallPattern;
+use rehearsal_manifest::{Manifest, Process};
 use rehearsal_process::snapshot::Snapshots;
 use rehearsal_proxy::dependency::Partitioning;
 
@@ -173,24 +173,11 @@ impl Plan {
         let Some(dependency) = manifest.dependencies.get(name) else {
             return Err(format!("`{name}` is not a dependency"));
         };
-        let reason = match dependency.provide {
-            Provide::Stub => "is a stub, which has no server to restart",
-            Provide::External { .. } => "is an external server, which the harness never stops",
-            Provide::Process { .. } => "is a process of the system, not a server of the harness",
-            _ if !dependency.protocol.supports(Capability::StopServer) => {
-                "uses a protocol whose servers the harness cannot restart"
-            }
-            Provide::Container { image: Some(_), .. }
-                if !dependency.protocol.images_keep_data() =>
-            {
-                "runs in a custom image, which may lose data that the hosted service keeps"
-            }
-            Provide::Embedded | Provide::Container { .. } => {
-                self.dedicated(name.clone());
-                return Ok(());
-            }
-        };
-        Err(format!("`{name}` {reason}"))
+        if let Some(reason) = dependency.obstacle_to_restart() {
+            return Err(format!("`{name}` {reason}"));
+        }
+        self.dedicated(name.clone());
+        Ok(())
     }
 
     /// Declares that the scenario expects the system's consumers to stop.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::not_idle::Reason;
+use rehearsal_core::evidence::Reason;
 
 /// Tracks the time since the last effect.
 pub(super) struct SettleTimer {

@@ -465,8 +465,9 @@ impl LongWait<'_> {
                     Arc::clone(&answered.call.normalized),
                     answered.kind,
                 );
+                let at = Instant::from(answered.answered);
                 let occurrence = Occurrence {
-                    at: answered.answered,
+                    at,
                     is_write: answered.is_durable
                         && answered.kind != ReplyKind::Empty
                         && !answered.call.normalized.is_broadcast(),
@@ -478,8 +479,8 @@ impl LongWait<'_> {
                 };
                 let since = pace.latest_new().max(self.reported);
                 let is_routine = pace.record(key, occurrence);
-                if !is_routine && answered.answered > since + self.options.exact {
-                    silences.push(since..answered.answered);
+                if !is_routine && at > since + self.options.exact {
+                    silences.push(since..at);
                 }
                 !is_routine || routine_calls == RoutineCalls::Keep
             });

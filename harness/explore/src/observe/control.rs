@@ -17,50 +17,37 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
 use rehearsal_checker::history::Conclusion;
+use rehearsal_core::evidence::{AnsweredCall, Moment};
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
+use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_run::scheduler::on_new_thread;
+use rehearsal_verdict::FaultKind;
+use rehearsal_verdict::compare::State;
+use rehearsal_verdict::model::kinds::{job_of, kinds};
+use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::model::routine::{ProcessCalls, Routine};
+use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Purpose, Variant};
+use rehearsal_verdict::timing::activity::is_started_up;
+use rehearsal_verdict::timing::finish::{Pace, TICK, poll_interval};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::compare::State;
-use crate::judge::finish::{Pace, TICK, poll_interval};
-use crate::judge::health::StackTrace;
-use crate::model::error::ExploreError;
-use crate::model::fault_kind::FaultKind;
-use crate::model::kinds::{job_of, kinds};
-use crate::model::point::Load;
-use crate::model::routine::{ProcessCalls, Routine};
+use crate::error::ExploreError;
 use crate::observe::pair::{Aging, AgingRequest, Link, Pair, first_runs};
-use crate::observe::serial::{FaultFree, idle_setup, restart_all, start_all};
-use crate::system::activity::is_started_up;
+use crate::observe::serial::{Setup, idle_setup, restart_all, start_all};
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
 use crate::system::timings::Part;
 
-/// The results of the control runs.
+/// The results of the first control runs.
 pub(crate) struct Controls {
-    /// States of systems that had no work.
-    pub(crate) idle: Vec<State>,
-    /// States of a system that had no work and was restarted.
-    pub(crate) restarted: Vec<State>,
-    /// The exceptions that those systems have printed.
-    pub(crate) idle_exceptions: Vec<StackTrace>,
-    /// The calls that the processes make only at startup.
-    pub(crate) startup: Vec<AnsweredCall>,
+    pub(crate) recorded: FirstControls,
     /// The calls that a system has made in the minutes after all its work was done.
     pub(crate) afterward: Vec<AnsweredCall>,
-    /// Whether a job is waiting even without any message.
-    pub(crate) has_recurring_job: bool,
-    /// Two fault-free runs for each kind and number of messages.
-    pub(crate) fault_free: BTreeMap<Load, Vec<FaultFree>>,
-    /// The samples whose runs did not pass. They do not stop the others.
-    pub(crate) failed: Vec<(Load, ExploreError)>,
-    pub(crate) registered_jobs: BTreeSet<String>,
 }
 
 /// Runs all controls. Sends the routine to `routine` as it becomes known.
@@ -71,10 +58,11 @@ pub(crate) async fn run_controls(
 ) -> Result<Controls, ExploreError> {
     let _timer = context.timings.begin(Part::Controls);
     // The restart run has the variant of the tests, so that it restarts from the same snapshots.
-    let setups = [idle_setup("idle", 1), idle_setup("restart", 0)];
+    let [first, second] = Variant::pair(Purpose::First);
+    let setups = [idle_setup("idle", second), idle_setup("restart", first)];
     // A sample can fail to load, which must not take the idle runs with it.
     let first = loads.iter().take(1).filter(|load| !load.is_sample());
-    let first_setups = first.flat_map(|load| first_runs(context, load).map(|run| run.setup()));
+    let first_setups = first.flat_map(|load| first_runs(context, load).map(|run| Setup::of(&run)));
     let mut deployments = start_all(context, setups.into_iter().chain(first_setups)).await?;
     let controls = observe(context, routine, loads, &mut deployments).await;
     let ending = deployments
@@ -183,7 +171,7 @@ async fn observe(
     for (load, result) in results {
         match result {
             Ok(runs) => drop(fault_free.insert(load, runs)),
-            Err(error) if load.is_sample() => failed.push((load, error)),
+            Err(error) if load.is_sample() => failed.push((load, error.into_recorded())),
             Err(error) => return Err(ControlError::Workload(error)),
         }
     }
@@ -198,7 +186,8 @@ async fn observe(
     }
     startup.retain(|answered| !context.routine().is_idle_call(&answered.call));
     let afterward = seen_afterward.borrow().clone();
-    Ok(Controls {
+    let recorded = FirstControls {
+        routine: context.routine(),
         idle,
         restarted,
         idle_exceptions: deployments
@@ -206,7 +195,6 @@ async fn observe(
             .flat_map(Deployment::exceptions)
             .collect(),
         startup,
-        afterward,
         has_recurring_job: !observer.aging.into_inner().pending.is_empty(),
         fault_free,
         failed,
@@ -215,6 +203,10 @@ async fn observe(
             .client()
             .registered_jobs()
             .await?,
+    };
+    Ok(Controls {
+        recorded,
+        afterward,
     })
 }
 
@@ -268,7 +260,7 @@ struct Observer<'a> {
     idle: &'a Deployment,
     restart: &'a Deployment,
     /// The end of the idle run's startup.
-    started_up: Instant,
+    started_up: Moment,
     /// See [`Link::longest_run`].
     longest_run: watch::Receiver<Duration>,
     /// The routine that the idle run has shown, and after how long.
@@ -382,7 +374,7 @@ async fn wait_for_startup(deployments: &[Deployment]) -> Result<(), RehearsalErr
     let manifest = deployments[0].manifest();
     let began = deployments[0].now();
     loop {
-        let times: BTreeSet<Instant> = deployments
+        let times: BTreeSet<Moment> = deployments
             .iter()
             .map(|deployment| deployment.now())
             .collect();

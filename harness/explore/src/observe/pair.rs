@@ -5,15 +5,17 @@
 
 use std::time::Duration;
 
-use rehearsal_engine::rehearsal::{AnsweredCall, Reason, RehearsalError};
+use rehearsal_core::evidence::{AnsweredCall, Reason};
+use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::recording::control::{FaultFree, Purpose, Serial, Variant};
+use rehearsal_verdict::timing::finish::{Pace, TICK};
+use rehearsal_verdict::timing::horizon::{LATE, horizon};
+use rehearsal_verdict::timing::late::LateWork;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::judge::finish::{Pace, TICK};
-use crate::judge::horizon::{LATE, horizon};
-use crate::model::error::ExploreError;
-use crate::model::point::Load;
-use crate::observe::late::LateWork;
-use crate::observe::serial::{FaultFree, Serial, end_all, start_all, submit_all};
+use crate::error::ExploreError;
+use crate::observe::serial::{Setup, end_all, start_all, submit_all};
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
 
@@ -61,9 +63,9 @@ impl Link {
 
 /// Returns the least that the two fault-free runs of `load` must do.
 fn plain_runs(context: &Context, load: &Load) -> [Serial; 2] {
-    [0, 1].map(|variant| Serial {
+    Variant::pair(Purpose::First).map(|variant| Serial {
         // One more message shows which values belong to a process.
-        extra: u32::from(variant == 0 && load.messages > 1),
+        extra: u32::from(!variant.is_second && load.messages > 1),
         ..Serial::new(load, variant, context.manifest().limits.observe)
     })
 }
@@ -105,7 +107,7 @@ impl Pair {
         let runs = first_runs(context, load);
         let deployments = match started {
             Some(deployments) => deployments,
-            None => start_all(context, runs.iter().map(Serial::setup)).await?,
+            None => start_all(context, runs.iter().map(Setup::of)).await?,
         };
         let began = deployments[0].now();
         let record_length = || {
@@ -131,10 +133,12 @@ impl Pair {
         let mut has_extra_messages = false;
         if let Ok(finished) = &mut results {
             finished[0].has_aged = true;
-            has_extra_messages = !finished[1].later.is_empty();
+            has_extra_messages = !finished[1].run.later.is_empty();
             let pace = Pace {
                 observe: runs[0].observe,
-                longest_pause: finished[0].longest_pause(context),
+                longest_pause: finished[0]
+                    .run
+                    .longest_pause(context.manifest(), &context.routine()),
             };
             match self.find_late_work(&deployments[0], pace).await {
                 Ok(found) => late = found,
@@ -154,7 +158,7 @@ impl Pair {
             run.late
                 .extend(late.clone().map(|late| (load.kind.clone(), late)));
         }
-        let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
+        let deployments = start_all(context, runs.iter().map(Setup::of)).await?;
         let results = submit_all(&deployments, &runs).await;
         end_all(context.manifest(), deployments, results).await
     }

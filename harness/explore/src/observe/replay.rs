@@ -10,16 +10,17 @@ use rehearsal_engine::rehearsal::{Environment, RecordedCall, RehearsalError};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
+use rehearsal_verdict::behavior::baseline::{check_job, effects_of, libraries};
+use rehearsal_verdict::model::flow::{CallKind, Flow};
+use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::model::trace::{GeneratedNames, Span, Trace};
+use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Serial, Variant};
+use rehearsal_verdict::{JudgeError, Request};
 
-use crate::model::error::ExploreError;
-use crate::model::flow::{CallKind, Flow};
-use crate::model::point::{Load, Phase};
-use crate::model::request::Request;
-use crate::model::trace::{GeneratedNames, Trace};
-use crate::observe::baseline::{check_job, effects_of, libraries};
-use crate::observe::behavior::{new_context, run_jobs};
-use crate::observe::control::{Controls, run_controls};
-use crate::observe::serial::{FaultFree, Serial, end_all, start_all, submit_all};
+use crate::error::ExploreError;
+use crate::observe::control::run_controls;
+use crate::observe::recorder::{new_context, run_jobs};
+use crate::observe::serial::{Setup, end_all, start_all, submit_all};
 use crate::system::deployment::Context;
 
 /// What one sample has done on the real deployment.
@@ -56,7 +57,7 @@ pub fn replay(
         .remove(0)
         .map_err(RehearsalError::Thread)?
         .map_err(|error| error.after_refused_writes(&environment.file_access()))?;
-    let controls = Arc::new(controls);
+    let controls = Arc::new(controls.recorded);
     let jobs = names.iter().cloned().map(|name| {
         let context = context.clone();
         let controls = Arc::clone(&controls);
@@ -74,7 +75,7 @@ pub fn replay(
     }
 }
 
-async fn replay_one(context: &Context, name: String, controls: &Controls) -> Replay {
+async fn replay_one(context: &Context, name: String, controls: &FirstControls) -> Replay {
     let manifest = context.manifest();
     let load = Load {
         kind: Some(name.clone()),
@@ -83,8 +84,8 @@ async fn replay_one(context: &Context, name: String, controls: &Controls) -> Rep
     };
     let mut requests = Vec::new();
     let rehearsed = async {
-        let run = Serial::new(&load, 0, manifest.limits.observe);
-        let mut setup = run.setup();
+        let run = Serial::new(&load, Variant::FIRST, manifest.limits.observe);
+        let mut setup = Setup::of(&run);
         setup.is_recorded = true;
         let deployments = start_all(context, std::iter::once(setup)).await?;
         let results = submit_all(&deployments, &[run]).await;
@@ -93,7 +94,8 @@ async fn replay_one(context: &Context, name: String, controls: &Controls) -> Rep
         check_job(manifest, &load, &runs, &controls.idle_exceptions)?;
         Ok::<_, ExploreError>(runs)
     }
-    .await;
+    .await
+    .map_err(ExploreError::into_recorded);
     // A job may ignore the error for a missing route, and do more once the route exists.
     requests.retain(|recorded| lacks_route(manifest, &recorded.normalized));
     let changed = rehearsed
@@ -106,9 +108,7 @@ async fn replay_one(context: &Context, name: String, controls: &Controls) -> Rep
         directories: files
             .filter_map(|address| Some(address.rsplit_once('/')?.0.to_owned()))
             .collect(),
-        may_need_stub: rehearsed
-            .as_ref()
-            .is_err_and(ExploreError::is_harness_error)
+        may_need_stub: rehearsed.as_ref().is_err_and(JudgeError::is_harness_error)
             || !requests.is_empty(),
         effects: rehearsed
             .map_err(|error| error.describe_for_sample())
@@ -143,8 +143,7 @@ fn effects(
         &run.calls,
         &context.routine(),
         &GeneratedNames::default(),
-        (Phase::Work, None),
-        1,
+        Span::ONE_MESSAGE,
     );
     let flow = Flow::new(manifest, None, &trace, &run.calls, &libraries(manifest));
     if !flow
@@ -175,7 +174,7 @@ fn effects(
     );
     // A delayed job has not had its effect yet.
     if !run.leaves_delayed && changed.is_empty() {
-        return Err(ExploreError::NoEffect(String::new()).describe_for_sample());
+        return Err(JudgeError::NoEffect(String::new()).describe_for_sample());
     }
     effects.extend(flow.jobs().cloned());
     Ok(effects)

@@ -4,30 +4,30 @@
 //! for the job or request before it, so no race can affect it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
+use rehearsal_core::evidence::{AnsweredCall, FileAccess, Moment, Reason};
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::{
-    AnsweredCall, DeliveryOrder, FileAccess, Passed, Reason, RehearsalError,
-};
+use rehearsal_engine::rehearsal::{DeliveryOrder, Passed, RehearsalError};
 use rehearsal_manifest::{Manifest, Restart};
+use rehearsal_verdict::compare::State;
+use rehearsal_verdict::judge::classify::Assessment;
+use rehearsal_verdict::model::health::Symptoms;
+use rehearsal_verdict::model::outcome::ReasonId;
+use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::model::routine::SLOWEST_POLL;
+use rehearsal_verdict::recording::control::{FaultFree, Purpose, Serial, Variant, pause_limit};
+use rehearsal_verdict::recording::test::{Check, Rejection};
+use rehearsal_verdict::timing::activity::longest_pause;
+use rehearsal_verdict::timing::finish::{Pace, is_only_delayed};
+use rehearsal_verdict::timing::horizon::horizon;
+use rehearsal_verdict::{JudgeError, Mark};
 
-use crate::compare::State;
-use crate::judge::classify::{Assessment, Rejection};
-use crate::judge::finish::{Pace, is_only_delayed};
-use crate::judge::health::Symptoms;
-use crate::judge::horizon::{Age, horizon};
-use crate::model::error::ExploreError;
-use crate::model::mark::Mark;
-use crate::model::outcome::ReasonId;
-use crate::model::point::Load;
-use crate::model::routine::SLOWEST_POLL;
-use crate::observe::late::LateWork;
+use crate::error::ExploreError;
 use crate::source::TracedCall;
-use crate::system::activity::longest_pause;
 use crate::system::deployment::{Context, Deployment};
 use crate::system::inject::kill_if_slow_to_exit;
 use crate::system::timings::Part;
@@ -35,90 +35,14 @@ use crate::system::timings::Part;
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.
 const STAGGER: Duration = Duration::from_secs(1);
 
-/// The result of one fault-free run.
-#[derive(Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
-pub(crate) struct FaultFree {
-    pub(crate) state: State,
-    /// The state after each of the [extra](Serial::extra) messages that the system has accepted.
-    pub(crate) later: Vec<State>,
-    /// In the runs for a race: the state after the first message.
-    pub(crate) earlier: Option<State>,
-    /// The states that the system went through during [`Serial::age`].
-    pub(crate) aged: Vec<State>,
-    /// The calls that were made for the first message.
-    pub(crate) calls: Vec<AnsweredCall>,
-    /// When the client got the reply to its first submission.
-    pub(crate) accepted: Option<Instant>,
-    /// The calls that were made for the second message.
-    pub(crate) next_calls: Vec<AnsweredCall>,
-    /// See [`Serial::late`].
-    pub(crate) late: Vec<(Option<String>, LateWork)>,
-    /// Whether a delayed message was still in a queue at the end.
-    pub(crate) leaves_delayed: bool,
-    /// The signs that the job of the first message has failed.
-    pub(crate) symptoms: Symptoms,
+/// A fault-free run whose deployment has not been checked yet.
+pub(crate) struct Unchecked {
+    pub(crate) run: FaultFree,
     /// Whether the run has had a long wait. A process that exits then may only have timed out in a leap.
     pub(crate) has_aged: bool,
-    /// Whether all processes were asleep at some time, which rules out a busy loop.
-    pub(crate) has_slept: bool,
-    /// A write that was refused in this run is one that the system can do without.
-    pub(crate) file_access: FileAccess,
     assessment: Assessment,
     /// Whether a message was submitted twice on purpose, which the checker's rules do not expect.
     is_repeat: bool,
-}
-
-impl FaultFree {
-    /// See [`Pace::longest_pause`].
-    pub(crate) fn longest_pause(&self, context: &Context) -> Duration {
-        longest_pause(
-            &self.calls,
-            &context.routine(),
-            pause_limit(context.manifest(), !self.late.is_empty()),
-        )
-    }
-
-    /// Returns the result that the run has if its first extra message counts as part of its load.
-    pub(crate) fn with_next_message(&self) -> Option<Self> {
-        let (state, later) = self.later.split_first()?;
-        Some(Self {
-            state: state.clone(),
-            later: later.to_vec(),
-            ..self.clone()
-        })
-    }
-}
-
-/// The time until late work says nothing about how fast a job is, so it is not a pause.
-fn pause_limit(manifest: &Manifest, has_late_work: bool) -> Duration {
-    if has_late_work {
-        manifest.limits.observe
-    } else {
-        Duration::MAX
-    }
-}
-
-/// The description of one fault-free run.
-#[derive(Clone)]
-pub(crate) struct Serial {
-    pub(crate) load: Load,
-    /// The numbers of the messages, in the order of submission.
-    pub(crate) order: Vec<u32>,
-    /// The number of further messages to submit after the state has been read.
-    pub(crate) extra: u32,
-    /// Whether to restart all processes before the last message of `order`.
-    pub(crate) has_restart: bool,
-    /// See [`Context::plan`].
-    pub(crate) variant: u8,
-    /// How long the system must be silent after each message.
-    pub(crate) observe: Duration,
-    /// The late work of each kind of message that has any.
-    pub(crate) late: Vec<(Option<String>, LateWork)>,
-    /// Whether all late work is awaited after the last message, instead of after its own.
-    pub(crate) defers_late_work: bool,
-    /// If set, this much time is skipped at the end.
-    pub(crate) age: Option<(Age, Pace)>,
 }
 
 /// The deployment of one control run.
@@ -127,13 +51,13 @@ pub(crate) struct Setup {
     load: Load,
     /// The number of messages to declare.
     messages: u32,
-    variant: u8,
+    variant: Variant,
     has_stacks: bool,
     /// Whether to keep whole calls and replies.
     pub(crate) is_recorded: bool,
 }
 
-pub(crate) fn idle_setup(name: &str, variant: u8) -> Setup {
+pub(crate) fn idle_setup(name: &str, variant: Variant) -> Setup {
     Setup {
         name: name.to_owned(),
         load: Load::default(),
@@ -150,7 +74,7 @@ pub(crate) async fn run_serial(
     runs: &[Serial],
 ) -> Result<Vec<FaultFree>, ExploreError> {
     let _timer = context.timings.begin(Part::FurtherControls);
-    let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
+    let deployments = start_all(context, runs.iter().map(Setup::of)).await?;
     let results = submit_all(&deployments, runs).await;
     end_all(context.manifest(), deployments, results).await
 }
@@ -159,16 +83,16 @@ pub(crate) async fn run_serial(
 pub(crate) async fn submit_all(
     deployments: &[Deployment],
     runs: &[Serial],
-) -> Result<Vec<FaultFree>, RehearsalError> {
+) -> Result<Vec<Unchecked>, RehearsalError> {
     try_join_all(deployments.iter().map(Deployment::wait_until_steady)).await?;
     // Each deployment has its own clock, so the stagger needs a common start.
     let start = deployments.iter().map(|deployment| deployment.now()).max();
     let results = deployments.iter().zip(runs).map(async |(deployment, run)| {
-        let stagger = STAGGER * u32::from(run.variant == 1);
+        let stagger = STAGGER * u32::from(run.variant.is_of_first_pair() && run.variant.is_second);
         deployment
             .pass(start.map_or(stagger, |start| (start + stagger) - deployment.now()))
             .await;
-        run.submit(deployment).await
+        submit(run, deployment).await
     });
     try_join_all(results).await
 }
@@ -177,7 +101,7 @@ pub(crate) async fn submit_all(
 /// wrong, because the hooks may be the cause.
 pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<Vec<TracedCall>> {
     let _timer = context.timings.begin(Part::SourceLines);
-    let mut setup = run.setup();
+    let mut setup = Setup::of(run);
     setup.name = setup.name.replace("fault-free", "source-lines");
     setup.has_stacks = true;
     let deployment = start_all(context, std::iter::once(setup))
@@ -186,9 +110,9 @@ pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<V
         .pop()?;
     let submitted = async {
         deployment.wait_until_steady().await?;
-        run.submit(&deployment).await
+        submit(run, &deployment).await
     };
-    let work = submitted.await.ok().map(|result| result.calls);
+    let work = submitted.await.ok().map(|result| result.run.calls);
     let traced = work.map(|work| trace(&deployment, &work));
     deployment.end(Conclusion::Passed, Vec::new()).await;
     traced
@@ -225,29 +149,9 @@ fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
     traced.collect()
 }
 
-impl Serial {
-    /// Describes a run that submits the messages of `load` in their natural order.
-    pub(crate) fn new(load: &Load, variant: u8, observe: Duration) -> Self {
-        Self {
-            load: load.clone(),
-            order: (1..=load.messages).collect(),
-            extra: 0,
-            has_restart: false,
-            variant,
-            observe,
-            late: Vec::new(),
-            // The second message of a race does not wait for it either.
-            defers_late_work: load.is_race,
-            age: None,
-        }
-    }
-
-    fn count(&self) -> u32 {
-        self.order.iter().copied().max().unwrap_or_default()
-    }
-
-    pub(crate) fn setup(&self) -> Setup {
-        let order: Vec<String> = self
+impl Setup {
+    pub(crate) fn of(run: &Serial) -> Self {
+        let order: Vec<String> = run
             .order
             .iter()
             .map(|number| format!("M{number}"))
@@ -259,114 +163,121 @@ impl Serial {
             }
             order => order.join("-"),
         };
-        let race = self.load.is_race.then(|| "race".to_owned());
-        let parts = [&self.load.kind, &self.load.against, &race]
+        let race = run.load.is_race.then(|| "race".to_owned());
+        let parts = [&run.load.kind, &run.load.against, &race]
             .into_iter()
             .flatten();
         let parts: Vec<String> = parts
             .map(|part| part.replace(|c: char| !c.is_alphanumeric(), "_") + "-")
             .collect();
-        Setup {
-            name: format!("fault-free-{}{order}-{}", parts.concat(), self.variant + 1),
-            load: self.load.clone(),
-            messages: self.count() + self.extra,
-            variant: self.variant,
+        Self {
+            name: format!(
+                "fault-free-{}{order}-{}",
+                parts.concat(),
+                run.variant.number() + 1
+            ),
+            load: run.load.clone(),
+            messages: run.count() + run.extra,
+            variant: run.variant,
             has_stacks: false,
             is_recorded: false,
         }
     }
+}
 
-    /// Makes this run on `deployment`. Submits the messages of `order` and reads the state. Then
-    /// submits the `extra` messages and skips `age`, and reads the state after each step.
-    async fn submit(&self, deployment: &Deployment) -> Result<FaultFree, RehearsalError> {
-        let mut client = Client {
-            run: self,
-            deployment,
-            pace: Pace {
-                observe: self.observe,
-                longest_pause: Duration::ZERO,
-            },
-            calls: Vec::new(),
-            accepted: None,
-            assessment: Assessment::default(),
-            leaves_delayed: false,
-        };
-        let mut symptoms = Symptoms::default();
-        let mut earlier = None;
-        deployment.set_up().await?;
-        for (index, number) in self.order.iter().enumerate() {
-            if self.has_restart && index + 1 == self.order.len() {
-                let is_graceful = false;
-                restart_all(deployment, is_graceful).await?;
-            }
-            if let Some(rejection) = client.process(*number).await? {
-                client.assessment.add_rejection(&rejection);
-                break;
-            }
-            if index == 0 {
-                symptoms.exceptions = deployment.exceptions();
-                symptoms.dead_letters = deployment.dead_letters().await?;
-                if self.load.is_race {
-                    earlier = Some(deployment.state().await?);
-                }
-            }
-            if !client.assessment.is_empty() {
-                break;
+/// Makes `run` on `deployment`. Submits the messages of `order` and reads the state. Then
+/// submits the `extra` messages and skips `age`, and reads the state after each step.
+async fn submit(run: &Serial, deployment: &Deployment) -> Result<Unchecked, RehearsalError> {
+    let mut client = Client {
+        run,
+        deployment,
+        pace: Pace {
+            observe: run.observe,
+            longest_pause: Duration::ZERO,
+        },
+        calls: Vec::new(),
+        accepted: None,
+        assessment: Assessment::default(),
+        leaves_delayed: false,
+    };
+    let mut symptoms = Symptoms::default();
+    let mut earlier = None;
+    deployment.set_up().await?;
+    for (index, number) in run.order.iter().enumerate() {
+        if run.variant.purpose == Purpose::AfterRestart && index + 1 == run.order.len() {
+            let is_graceful = false;
+            restart_all(deployment, is_graceful).await?;
+        }
+        if let Some(rejection) = client.process(*number).await? {
+            client.assessment.add_rejection(&rejection);
+            break;
+        }
+        if index == 0 {
+            symptoms.exceptions = deployment.exceptions();
+            symptoms.dead_letters = deployment.dead_letters().await?;
+            if run.load.is_race {
+                earlier = Some(deployment.state().await?);
             }
         }
-        let state = deployment.state().await?;
-        let mut later = Vec::new();
-        // Late work that falls among the extra messages would not be recognized.
-        let may_be_late = self.late.is_empty()
-            && deployment.is_skipping()
-            && (client.leaves_delayed
-                || deployment.activity(|activity| {
-                    activity.has_silent_process() || activity.may_have_unseen_job()
-                }));
-        let extra = if may_be_late && self.variant < 2 && self.count() == 1 {
-            0
-        } else {
-            self.extra
-        };
-        for number in self.count() + 1..=self.count() + extra {
-            // The user did not ask for this message, so the fixtures may not allow its submission.
-            if !client.assessment.is_empty() || client.process(number).await?.is_some() {
-                break;
-            }
-            later.push(deployment.state().await?);
+        if !client.assessment.is_empty() {
+            break;
         }
-        let mut aged = Vec::new();
-        if let Some(mut wait) = self
-            .age
-            .and_then(|(age, pace)| deployment.begin_wait(age, pace, true))
-        {
-            while wait.next().await == Passed::Activity {
-                aged.push(deployment.state().await?);
-            }
+    }
+    let state = deployment.state().await?;
+    let mut later = Vec::new();
+    // Late work that falls among the extra messages would not be recognized.
+    let may_be_late = run.late.is_empty()
+        && deployment.is_skipping()
+        && (client.leaves_delayed
+            || deployment.activity(|activity| {
+                activity.has_silent_process() || activity.may_have_unseen_job()
+            }));
+    let extra = if may_be_late && run.variant.is_of_first_pair() && run.count() == 1 {
+        0
+    } else {
+        run.extra
+    };
+    for number in run.count() + 1..=run.count() + extra {
+        // The user did not ask for this message, so the fixtures may not allow its submission.
+        if !client.assessment.is_empty() || client.process(number).await?.is_some() {
+            break;
+        }
+        later.push(deployment.state().await?);
+    }
+    let mut aged = Vec::new();
+    if let Some(mut wait) = run
+        .age
+        .and_then(|(age, pace)| deployment.begin_wait(age, pace, true))
+    {
+        while wait.next().await == Passed::Activity {
             aged.push(deployment.state().await?);
         }
-        if client.assessment.is_empty() && later.len() == extra as usize {
-            deployment.rehearsal().record_idle().await?;
-        }
-        let mut calls = client.calls.into_iter();
-        Ok(FaultFree {
-            file_access: FileAccess::default(),
-            state,
-            later,
-            earlier,
-            aged,
-            calls: calls.next().unwrap_or_default(),
-            next_calls: calls.next().unwrap_or_default(),
-            accepted: client.accepted,
-            late: self.late.clone(),
-            leaves_delayed: client.leaves_delayed,
-            symptoms,
-            has_aged: deployment.has_hurried(),
-            has_slept: deployment.is_skipping(),
-            assessment: client.assessment,
-            is_repeat: self.order.len() > self.count() as usize,
-        })
+        aged.push(deployment.state().await?);
     }
+    if client.assessment.is_empty() && later.len() == extra as usize {
+        deployment.rehearsal().record_idle().await?;
+    }
+    let mut calls = client.calls.into_iter();
+    let result = FaultFree {
+        file_access: FileAccess::default(),
+        state,
+        later,
+        earlier,
+        aged,
+        calls: calls.next().unwrap_or_default(),
+        next_calls: calls.next().unwrap_or_default(),
+        accepted: client.accepted,
+        late: run.late.clone(),
+        leaves_delayed: client.leaves_delayed,
+        symptoms,
+        has_slept: deployment.is_skipping(),
+    };
+    Ok(Unchecked {
+        run: result,
+        has_aged: deployment.has_hurried(),
+        assessment: client.assessment,
+        is_repeat: run.order.len() > run.count() as usize,
+    })
 }
 
 /// Submits the messages of one fault-free run.
@@ -377,7 +288,7 @@ struct Client<'a> {
     /// The calls for each message so far.
     calls: Vec<Vec<AnsweredCall>>,
     /// See [`FaultFree::accepted`].
-    accepted: Option<Instant>,
+    accepted: Option<Moment>,
     assessment: Assessment,
     leaves_delayed: bool,
 }
@@ -493,7 +404,7 @@ async fn start(context: &Context, setup: &Setup) -> Result<Deployment, Rehearsal
     let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
     plan.set_delivery_order(DeliveryOrder::Serial);
     // This is the restart run. It has no workload, so no expected state comes from it.
-    if setup.messages == 0 && setup.variant == 0 {
+    if setup.messages == 0 && setup.variant == Variant::FIRST {
         context.lend_snapshots(&mut plan);
     }
     if setup.is_recorded {
@@ -507,7 +418,7 @@ async fn start(context: &Context, setup: &Setup) -> Result<Deployment, Rehearsal
     }
     let title = format!("control run {}", setup.name);
     context
-        .start(&setup.name, &title, (&plan, &setup.load))
+        .start(&setup.name, &title, &plan, &setup.load)
         .await
         .map(Deployment::into_control)
 }
@@ -542,7 +453,7 @@ pub(crate) async fn start_all(
 pub(crate) async fn end_all(
     manifest: &Manifest,
     deployments: Vec<Deployment>,
-    results: Result<Vec<FaultFree>, RehearsalError>,
+    results: Result<Vec<Unchecked>, RehearsalError>,
 ) -> Result<Vec<FaultFree>, ExploreError> {
     let ending = deployments
         .into_iter()
@@ -559,22 +470,24 @@ pub(crate) async fn end_all(
     let refusals = Vec::from_iter(refusals.collect::<BTreeSet<_>>());
     let mut results = results.map_err(|error| error.after(&refusals))?;
     for (result, ended) in results.iter_mut().zip(ended) {
-        result.file_access = ended.file_access;
+        result.run.file_access = ended.file_access;
         if !result.is_repeat {
-            result.assessment.add_check(&ended.check, result.has_aged);
+            result
+                .assessment
+                .add_check(&Check::new(&ended.check, &ended.entries), result.has_aged);
         }
         if result.assessment.mark() != Mark::Survived {
             let mut reasons = result.assessment.describe();
-            let exception = result.symptoms.exceptions.last();
-            reasons.extend(exception.map(|trace| trace.explain(manifest, &result.calls)));
-            return Err(ExploreError::FailsWithoutFaults {
+            let exception = result.run.symptoms.exceptions.last();
+            reasons.extend(exception.map(|trace| trace.explain(manifest, &result.run.calls)));
+            return Err(ExploreError::Judge(JudgeError::FailsWithoutFaults {
                 mark: result.assessment.mark(),
                 reasons,
                 history: ended.history,
-            });
+            }));
         }
     }
-    Ok(results)
+    Ok(results.into_iter().map(|result| result.run).collect())
 }
 
 /// Restarts every process with SIGKILL, and with SIGTERM too if `graceful`. Returns the state after

@@ -9,9 +9,9 @@ use rehearsal_core::redact::redactor;
 use rehearsal_core::secret::mask_literals;
 use rehearsal_engine::rehearsal::Frame;
 use rehearsal_manifest::Manifest;
+use rehearsal_verdict::model::flow::Source;
 
 use super::packages::{infer, is_library};
-use crate::model::flow::Source;
 
 /// Directories whose children are installed packages.
 const PACKAGE_DIRECTORIES: [&str; 4] = ["site-packages", "dist-packages", "node_modules", "gems"];

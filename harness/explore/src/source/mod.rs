@@ -7,6 +7,7 @@ mod files;
 mod packages;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::RoleName;
@@ -15,7 +16,7 @@ use rehearsal_engine::rehearsal::{Frame, Stack};
 
 pub(crate) use self::files::Files;
 use self::files::Owner;
-use crate::model::flow::{Flow, Source};
+use rehearsal_verdict::model::flow::{Flow, Source, SourcedCall};
 
 /// One call of the run that records stacks.
 pub(crate) struct TracedCall {
@@ -48,8 +49,8 @@ impl Attributed<'_> {
     }
 }
 
-/// Sets the source of each call of `flow` that `calls` leave no doubt about.
-pub(crate) fn attach(flow: &mut Flow, calls: &[TracedCall], files: &Files) {
+/// Returns the calls that belong to the work of `flow`, each with its source if that is certain.
+pub(crate) fn find(flow: &Flow, calls: &[TracedCall], files: &Files) -> Vec<SourcedCall> {
     let mut sources = Vec::new();
     for process in calls
         .iter()
@@ -61,28 +62,15 @@ pub(crate) fn attach(flow: &mut Flow, calls: &[TracedCall], files: &Files) {
             .filter(|call| call.process == *process)
             .collect();
         let found = attribute(&own, flow, files);
-        sources.extend(own.into_iter().zip(found).filter(|(call, _)| call.is_work));
+        let work = own.into_iter().zip(found).filter(|(call, _)| call.is_work);
+        sources.extend(work.map(|(traced, source)| SourcedCall {
+            process: traced.process.clone(),
+            call: Arc::new(traced.call.clone()),
+            reply: traced.reply,
+            source,
+        }));
     }
-    let keys: Vec<_> = flow
-        .calls
-        .iter()
-        .map(|call| (call.process.clone(), call.call.clone(), call.reply))
-        .collect();
-    for (index, (key, target)) in keys.iter().zip(&mut flow.calls).enumerate() {
-        let (process, call, reply) = key;
-        let same = sources.iter().filter(|(traced, _)| {
-            traced.process == *process && traced.reply == *reply && call.covers(&traced.call)
-        });
-        let same: Vec<&Option<Source>> = same.map(|(_, source)| source).collect();
-        let count = |keys: &[_]| keys.iter().filter(|other| *other == key).count();
-        // If all matching traced calls have one source, use it. Otherwise, pair the Nth call of the
-        // flow with the Nth traced call, but only if both runs made the call equally often.
-        target.source = match &same[..] {
-            [first, rest @ ..] if rest.iter().all(|source| source == first) => (*first).clone(),
-            all if all.len() == count(&keys) => all[count(&keys[..index])].clone(),
-            _ => None,
-        };
-    }
+    sources
 }
 
 /// Returns the source of each of the `calls` of one process.
@@ -264,8 +252,28 @@ fn library(call: &Attributed<'_>, flow: &Flow, files: &Files, is_complete: bool)
 
 #[cfg(test)]
 mod tests {
+    use rehearsal_core::normalized::Signature;
+    use rehearsal_verdict::model::flow::{CallKind, FlowCall};
+
     use super::*;
-    use crate::for_tests::flow;
+
+    /// Returns the flow of a worker that makes these calls, which are separated by commas.
+    fn flow(names: &str) -> Flow {
+        let calls = names.split(", ").map(|name| FlowCall {
+            process: "worker".into(),
+            call: NormalizedCall::new("database".into(), Signature::Statements(name.to_owned())),
+            reply: ReplyKind::Data,
+            kind: CallKind::Write,
+            is_awaited: true,
+            source: None,
+            job: None,
+            partition: None,
+        });
+        Flow {
+            calls: calls.collect(),
+            ..Flow::default()
+        }
+    }
 
     /// Each row is a call and its stack. `a:3` is a line of the application, a word is a package, and
     /// the frames after `|` are the origin. A call with `?` comes before the submission.
@@ -309,7 +317,7 @@ mod tests {
             }
         });
         let mut flow = flow(&work.join(", "));
-        attach(&mut flow, &calls.collect::<Vec<_>>(), &Files::at("/app"));
+        flow.attach_sources(&find(&flow, &calls.collect::<Vec<_>>(), &Files::at("/app")));
         flow.calls
             .iter()
             .map(|call| call.source.as_ref().map_or("-".to_owned(), Source::label))

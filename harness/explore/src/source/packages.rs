@@ -106,10 +106,23 @@ pub(super) fn is_library(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::for_tests::manifest;
 
     fn packages(keys: &str) -> String {
-        let manifest = manifest(&format!("other: {{ {keys} }}"));
+        let manifest = format!(
+            r#"
+version: 1
+name: shop
+dependencies:
+  database: {{ protocol: postgres, provide: embedded }}
+  queue: {{ protocol: sqs, provide: embedded, queues: {{ orders: {{}} }} }}
+messages:
+  submit: {{ queue: queue/orders, body: {{}} }}
+processes:
+  worker: {{ command: [worker, "${{database.url}}", "${{queue.url}}"], consumes: queue/orders }}
+  other: {{ {keys} }}
+"#
+        );
+        let manifest = Manifest::parse(Path::new("rehearsal.yaml"), &manifest).unwrap();
         let mut found = infer(&manifest, Path::new("/nowhere"));
         // Every test manifest has this process.
         found.retain(|name| name != "worker");

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::judge::finish::TICK;
+use rehearsal_verdict::timing::finish::TICK;
 
 pub(crate) fn now() -> Instant {
     Instant::now()

@@ -5,34 +5,35 @@ use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use rehearsal_checker::check::CheckResult;
 use rehearsal_checker::history::{Conclusion, Entry, Event};
+use rehearsal_core::evidence::{AnsweredCall, FileAccess, Moment, Reason, RejectionCause};
 use rehearsal_core::ids::{CallId, Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, DependencyError, Environment, FileAccess, Housekeeping, LongWait, Passed, Plan,
-    Reason, Rehearsal, RehearsalError, RehearsalInfo, RejectionCause, Snapshots, Stride,
-    Submission, WaitOptions,
+    DependencyError, Environment, Housekeeping, LongWait, Passed, Plan, Rehearsal, RehearsalError,
+    RehearsalInfo, Snapshots, Stride, Submission, WaitOptions,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
-use tokio::sync::{Notify, watch};
-
-use crate::compare::{REPLIES, State};
-use crate::judge::classify::{Rejection, is_refusal, is_retryable};
-use crate::judge::finish::{
+use rehearsal_verdict::compare::{REPLIES, State};
+use rehearsal_verdict::judge::classify::{is_refusal, is_retryable};
+use rehearsal_verdict::model::health::{StackTrace, workers};
+use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::model::routine::Routine;
+use rehearsal_verdict::recording::control::Variant;
+use rehearsal_verdict::recording::test::Rejection;
+use rehearsal_verdict::timing::activity::{Activity, Calls};
+use rehearsal_verdict::timing::finish::{
     MAX_STARTS, MIN_PAUSE, Pace, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
     skipping_poll_interval,
 };
-use crate::judge::health::{StackTrace, workers};
-use crate::judge::horizon::Age;
-use crate::model::fault_kind::FaultKind;
-use crate::model::point::Load;
-use crate::model::request::Request;
-use crate::model::routine::Routine;
-use crate::system::activity::{Activity, Calls};
+use rehearsal_verdict::timing::horizon::{Age, LATE, horizon};
+use rehearsal_verdict::{FaultKind, Request};
+use tokio::sync::{Notify, watch};
+
 use crate::system::clock::{now, sleep, wall_time};
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
@@ -50,6 +51,9 @@ const FIRST_ID: i64 = 700_000;
 /// The distance between the sequences of two control runs. It exceeds the number of IDs that a run
 /// uses, so the runs share none.
 const ID_DISTANCE: i64 = 110_000;
+/// A system that is never idle for this long cannot skip time. A passing test then ends, because it
+/// has already been watched for `limits.observe`.
+const MAX_LATE_STALL: Duration = Duration::from_secs(5);
 
 /// The routine as far as it is known. It changes only during the control runs.
 pub(crate) type SharedRoutine = watch::Receiver<Arc<Routine>>;
@@ -67,7 +71,7 @@ pub(crate) struct Context {
     pub(crate) timings: Timings,
     /// Empty until the first control runs are over.
     pub(crate) housekeeping: Arc<Housekeeping>,
-    /// Whether a wait may leap to its end once no work is pending. See [`crate::observe::sweepers`].
+    /// Whether a wait may leap to its end once no work is pending. See [`rehearsal_verdict::behavior::sweepers`].
     pub(crate) has_no_sweeper: bool,
     pub(crate) starts: StartLimit,
     pub(crate) refused_connections: Refusals,
@@ -102,16 +106,16 @@ impl Context {
     /// Returns a plan that declares the first `messages` messages of `load`. Database sequences
     /// start at a different high value for each `variant`, so that generated IDs differ between
     /// control runs.
-    pub(crate) fn plan(&self, load: &Load, messages: u32, variant: u8) -> Plan {
+    pub(crate) fn plan(&self, load: &Load, messages: u32, variant: Variant) -> Plan {
         let mut plan = Plan::default();
         let kinds = &self.manifest().messages.kinds;
         let kind = kinds.keys().next().map_or("plain", String::as_str);
         for number in 1..=messages {
             plan.declare(&message(number), load.kind_of(number).unwrap_or(kind));
         }
-        plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant));
+        plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant.number()));
         if let Some(sets) = &self.snapshots {
-            plan.set_snapshots(Arc::clone(&sets[usize::from(variant % 2)]));
+            plan.set_snapshots(Arc::clone(&sets[usize::from(variant.number() % 2)]));
         }
         if !self.request.real_time {
             plan.enable_clock();
@@ -122,7 +126,7 @@ impl Context {
         plan
     }
 
-    /// Lets a `plan` of variant 0 start each role's second process from variant 1's snapshot. This is not for
+    /// Lets a `plan` of the first variant start each role's second process from the other set. This is not for
     /// a fault-free run, which must share no snapshot with the run that it is compared with.
     pub(crate) fn lend_snapshots(&self, plan: &mut Plan) {
         if let Some([_, other]) = &self.snapshots {
@@ -135,7 +139,8 @@ impl Context {
         &self,
         name: &str,
         title: &str,
-        (plan, load): (&Plan, &Load),
+        plan: &Plan,
+        load: &Load,
     ) -> Result<Deployment, RehearsalError> {
         let info = RehearsalInfo {
             run: self.request.run.clone(),
@@ -145,7 +150,7 @@ impl Context {
             // Ending a visibility timeout early would make the recovery look faster than it is.
             real_time: self.manifest().limits.recovery.is_some() && !self.request.real_time,
         };
-        let started = now();
+        let started = now().into();
         let clock = wall_time();
         let directory = self.request.directory.join(name);
         // A run that is repeated replaces its files. Usually there are none.
@@ -180,6 +185,32 @@ impl Context {
     }
 }
 
+/// Returns how to skip `age`.
+fn wait_options(
+    age: Age,
+    manifest: &Manifest,
+    pace: Pace,
+    is_idle: bool,
+    stride: Stride,
+) -> WaitOptions {
+    let limits = &manifest.limits;
+    let horizon = horizon(manifest);
+    let (length, max_stall) = match age {
+        Age::Late => (LATE.min(horizon), MAX_LATE_STALL),
+        // A lease of exactly this length must expire, and the next sweep must find it.
+        Age::Horizon => (horizon.mul_f64(1.1).max(limits.idle), limits.idle),
+    };
+    WaitOptions {
+        length,
+        exact: 2 * pace.job_pause(),
+        // With the margin, a retry that is due exactly at `observe` is still seen.
+        pause: Some(pace.observe.mul_f64(1.25) + pace.job_pause()),
+        max_stall,
+        is_idle,
+        stride,
+    }
+}
+
 pub(crate) fn message(number: u32) -> MessageName {
     MessageName::new(format!("M{number}"))
 }
@@ -191,10 +222,10 @@ pub(crate) struct Deployment {
     is_sample: bool,
     routine: SharedRoutine,
     messages: usize,
-    started: Instant,
+    started: Moment,
     clock: SystemTime,
     /// When the harness last submitted a message or injected a fault.
-    disturbed: Cell<Instant>,
+    disturbed: Cell<Moment>,
     /// The number of submissions that are waiting for their result.
     open_submissions: Cell<u32>,
     /// Why the client first repeated a submission that may have succeeded.
@@ -254,8 +285,8 @@ impl Deployment {
     }
 
     /// Returns the time that the processes see.
-    pub(crate) fn now(&self) -> Instant {
-        self.rehearsal.timekeeper().time().now()
+    pub(crate) fn now(&self) -> Moment {
+        self.rehearsal.timekeeper().time().now().into()
     }
 
     /// Returns whether waiting for this deployment takes CPU time instead of real time.
@@ -289,7 +320,13 @@ impl Deployment {
 
     /// Begins to skip `age`. Returns `None` if the deployment has no clock.
     pub(crate) fn begin_wait(&self, age: Age, pace: Pace, is_idle: bool) -> Option<LongWait<'_>> {
-        self.begin(age.options(self.manifest(), pace, is_idle, self.stride))
+        self.begin(wait_options(
+            age,
+            self.manifest(),
+            pace,
+            is_idle,
+            self.stride,
+        ))
     }
 
     fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
@@ -317,7 +354,7 @@ impl Deployment {
         is_done: impl Fn() -> bool,
     ) -> bool {
         let is_idle = true;
-        let options = Age::Late.options(self.manifest(), pace, is_idle, self.stride);
+        let options = wait_options(Age::Late, self.manifest(), pace, is_idle, self.stride);
         let max_stall = if self.is_skipping() {
             self.manifest().limits.idle
         } else {
@@ -379,7 +416,7 @@ impl Deployment {
             for pause in LOCK_PAUSES {
                 self.pass(pause).await;
                 let later = self.read_state().await?;
-                if later.len() < state.len() {
+                if later.record_count() < state.record_count() {
                     state = later;
                 }
             }

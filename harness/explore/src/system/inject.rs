@@ -4,27 +4,28 @@
 //! module then acts while the process waits.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use rehearsal_core::evidence::{Hit, Moment, Reason};
 use rehearsal_core::ids::{FaultId, Incarnation};
 use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times, shutdown_hold};
-use rehearsal_engine::rehearsal::Partitioning;
-use rehearsal_engine::rehearsal::{DeliveryOrder, ExpectedExit, Hit, Plan, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{
+    DeliveryOrder, ExpectedExit, Partitioning, Plan, RehearsalError,
+};
 use rehearsal_manifest::{Manifest, Process, Submit};
 use rehearsal_run::Slot;
-use serde_json::Value;
-
-use crate::compare::State;
-use crate::judge::classify::Rejection;
-use crate::judge::finish::{
+use rehearsal_verdict::FaultKind;
+use rehearsal_verdict::model::point::{BadField, CrashPoint, Phase, Site, TestCase};
+use rehearsal_verdict::model::routine::{MAX_POLL_INTERVAL, Routine};
+use rehearsal_verdict::recording::test::{Injected, Rejection};
+use rehearsal_verdict::timing::activity::{BLOCKED, Others};
+use rehearsal_verdict::timing::finish::{
     CRASH_LOOP, MAX_CLIENT_TIMEOUT, MIN_PAUSE, Pace, TICK, is_only_delayed,
 };
-use crate::judge::horizon::horizon;
-use crate::model::fault_kind::FaultKind;
-use crate::model::point::{BadField, CrashPoint, Phase, Site, TestCase};
-use crate::model::routine::{MAX_POLL_INTERVAL, Routine};
-use crate::system::activity::{BLOCKED, Others};
+use rehearsal_verdict::timing::horizon::horizon;
+use serde_json::Value;
+
 use crate::system::clock::{sleep, wait_until};
 use crate::system::deployment::{Deployment, message};
 
@@ -53,25 +54,6 @@ pub(crate) struct FaultPhase<'a> {
     pub(crate) poll_interval: Duration,
     /// Set if the second message of a race was submitted before the hold: how long after the first.
     pub(crate) rival_lag: Cell<Option<Duration>>,
-}
-
-/// What happened while the faults were injected.
-#[derive(Default)]
-pub(crate) struct Injected {
-    /// The engine's faults, one for each part of the test that is injected at a call.
-    pub(crate) faults: Vec<FaultId>,
-    pub(crate) rejection: Option<Rejection>,
-    /// The reason why the fault could not have its full effect.
-    pub(crate) shortfall: Option<String>,
-    /// Facts about the faults that limit what a pass means.
-    pub(crate) notes: Vec<String>,
-    /// How long a process has waited for a call that is never answered, if it did not give up.
-    pub(crate) endless_wait: Option<Duration>,
-    /// Whether a process stopped waiting for a call that a race test held. That is an error for the
-    /// process, so any damage need not come from the race.
-    pub(crate) has_timed_out: bool,
-    /// The state just before the caller got its first permanent error.
-    pub(crate) state_at_error: Option<State>,
 }
 
 /// Adds to `plan` what a test needs before its deployment starts.
@@ -361,8 +343,7 @@ impl FaultPhase<'_> {
                 injected.endless_wait = self.wait_for_timeout(fault, &hit).await;
             }
             if part.fault == FaultKind::Race {
-                let (unopposed, has_timed_out) =
-                    self.race(part, (fault, second_hold), &hit).await?;
+                let (unopposed, has_timed_out) = self.race(part, fault, second_hold, &hit).await?;
                 shortfall = shortfall.or(unopposed);
                 injected.has_timed_out = has_timed_out;
             }
@@ -579,7 +560,7 @@ impl FaultPhase<'_> {
     }
 
     /// Skips up to `limit` although `hit` is held. Returns whether another instance has worked after `since`.
-    async fn skip_to_takeover(&self, hit: &Hit, since: Instant, limit: Duration) -> bool {
+    async fn skip_to_takeover(&self, hit: &Hit, since: Moment, limit: Duration) -> bool {
         self.deployment.rehearsal().timekeeper().abandon(hit.call);
         self.deployment
             .wait_until(limit, || self.has_taken_over(&hit.incarnation, since))
@@ -638,7 +619,7 @@ impl FaultPhase<'_> {
     pub(crate) async fn gets_through(
         &self,
         point: &CrashPoint,
-        since: Instant,
+        since: Moment,
         refusal: Option<FaultId>,
     ) -> bool {
         let deployment = self.deployment;
@@ -676,7 +657,8 @@ impl FaultPhase<'_> {
     async fn race(
         &self,
         test: &TestCase,
-        (fault, second_hold): (FaultId, Option<FaultId>),
+        fault: FaultId,
+        second_hold: Option<FaultId>,
         hit: &Hit,
     ) -> Result<(Option<String>, bool), RehearsalError> {
         let deployment = self.deployment;
@@ -800,7 +782,7 @@ impl FaultPhase<'_> {
     async fn wait_for_others(
         &self,
         hit: &Hit,
-        since: Instant,
+        since: Moment,
         timeout: Duration,
         is_done: impl Fn(Others) -> bool,
     ) -> Result<Others, RehearsalError> {
@@ -812,10 +794,9 @@ impl FaultPhase<'_> {
                 .deployment
                 .activity(|activity| activity.has_open_statement(hit.call))
                 && self.deployment.rehearsal().has_lock_waits().await?;
-            let held = (&hit.incarnation, hit.call);
-            let others = self
-                .deployment
-                .activity(|activity| activity.others(held, since, pause, has_lock_wait));
+            let others = self.deployment.activity(|activity| {
+                activity.others(&hit.incarnation, hit.call, since, pause, has_lock_wait)
+            });
             let others = match others {
                 Others::Silent if self.is_rival_computing() => Others::Working,
                 Others::Silent if self.awaits_poll(since).await? => {
@@ -863,7 +844,7 @@ impl FaultPhase<'_> {
     }
 
     /// Returns whether a job is in its queue, and a poll after `since` may still take it.
-    async fn awaits_poll(&self, since: Instant) -> Result<bool, RehearsalError> {
+    async fn awaits_poll(&self, since: Moment) -> Result<bool, RehearsalError> {
         let interval = self.poll_interval;
         if interval.is_zero() || self.deployment.now() - since > interval + BLOCKED {
             return Ok(false);
@@ -878,7 +859,7 @@ impl FaultPhase<'_> {
         let failing = part.site.crash_point().map(|point| &point.call);
         let has_given_up = || {
             let hits = self.deployment.rehearsal().hits(fault);
-            let attempts: Vec<Instant> = hits.iter().map(|hit| hit.at).collect();
+            let attempts: Vec<Moment> = hits.iter().map(|hit| hit.at).collect();
             self.deployment
                 .activity(|activity| activity.has_given_up(&first.incarnation, failing, &attempts))
         };
@@ -999,12 +980,12 @@ impl FaultPhase<'_> {
         Ok(())
     }
 
-    fn has_taken_over(&self, held: &Incarnation, since: Instant) -> bool {
+    fn has_taken_over(&self, held: &Incarnation, since: Moment) -> bool {
         self.deployment
             .activity(|activity| activity.has_taken_over(held, since))
     }
 
-    fn are_others_done(&self, held: &Incarnation, since: Instant) -> bool {
+    fn are_others_done(&self, held: &Incarnation, since: Moment) -> bool {
         let pause = self.pace.job_pause();
         self.deployment
             .activity(|activity| activity.are_others_done(held, since, pause))

@@ -1,6 +1,5 @@
 //! Drives one running deployment, for a control run or a test.
 
-pub(crate) mod activity;
 pub(crate) mod clock;
 pub(crate) mod deployment;
 pub(crate) mod inject;

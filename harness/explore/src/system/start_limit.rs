@@ -6,9 +6,9 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use rehearsal_verdict::timing::finish::TICK;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::judge::finish::TICK;
 use crate::system::clock::sleep;
 
 /// All clones share the limit.

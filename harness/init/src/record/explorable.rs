@@ -4,7 +4,8 @@
 //! `Assessment::add_check` and `Deployment::pending` in the `explore` crate.
 
 use rehearsal_checker::check::{CheckResult, FindingKind, Rule};
-use rehearsal_engine::rehearsal::{Reason, Rehearsal, RehearsalError};
+use rehearsal_core::evidence::Reason;
+use rehearsal_engine::rehearsal::{Rehearsal, RehearsalError};
 use rehearsal_manifest::protocol::ReceiveMode;
 
 /// Returns whether the checker has found nothing that stops `explore`.

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use rehearsal_engine::rehearsal::{Passed, Reason, Rehearsal, RehearsalError, Stride, WaitOptions};
+use rehearsal_core::evidence::Reason;
+use rehearsal_engine::rehearsal::{Passed, Rehearsal, RehearsalError, Stride, WaitOptions};
 
 use super::observed::ObservedRun;
 

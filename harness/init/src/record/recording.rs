@@ -10,10 +10,11 @@ use std::{fs, io};
 
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::call::ReplyKind;
+use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, Environment, IdleError, Plan, RecordedCall, Rehearsal, RehearsalError,
-    RehearsalInfo, Sighting, Submission, read_sightings,
+    Environment, IdleError, Plan, RecordedCall, Rehearsal, RehearsalError, RehearsalInfo, Sighting,
+    Submission, read_sightings,
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};

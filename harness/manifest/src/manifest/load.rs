@@ -8,11 +8,12 @@ use rehearsal_core::driver::DRIVERS;
 
 use super::Manifest;
 use super::names::{declared_names, has_build};
+use super::saved::{SavedManifest, to_text};
 use super::warnings::{subscriber_mismatches, unverified_totals, warnings};
 use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::error::{InvalidManifest, ManifestError};
 use crate::keys::keys;
-use crate::presets;
+use crate::presets::{self, PresetFiles};
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
@@ -278,6 +279,7 @@ pub(super) fn read_manifest<'n>(
         lint_errors: Vec::new(),
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(SecretsKeys::ALL.names),
+        saved: SavedManifest::new(path, cx.written.clone(), cx.preset_files.clone()),
     };
     add_warnings(cx, &table, &mut manifest);
     Some(manifest)
@@ -364,8 +366,10 @@ fn find_version(file: &Node) -> Option<(&Node, &str)> {
 
 /// The kinds of file that [`read_file`] reads. Only a manifest can use presets.
 #[derive(Clone, Copy)]
-pub(super) enum FileKind {
+pub(super) enum FileKind<'a> {
     Manifest,
+    /// A [`SavedManifest`], with its preset files.
+    Saved(&'a PresetFiles),
     Mutants,
 }
 
@@ -374,7 +378,7 @@ pub(super) enum FileKind {
 pub(super) fn read_file<T>(
     path: &Path,
     text: &str,
-    kind: FileKind,
+    kind: FileKind<'_>,
     read: impl for<'n> FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
 ) -> Result<T, ManifestError> {
     let source = Source::new(text);
@@ -394,20 +398,30 @@ pub(super) fn read_file<T>(
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => PathBuf::from("."),
     };
+    let written = to_text(&file);
+    let mut preset_files = match kind {
+        FileKind::Saved(files) => files.clone(),
+        FileKind::Manifest | FileKind::Mutants => PresetFiles::new(),
+    };
     let libraries = match kind {
         // The other sections would only report the queues that a broken preset did not declare.
-        FileKind::Manifest => presets::expand(&mut file, &root).map_err(|problems| {
-            let problems = problems.into_iter().map(|(span, kind)| ManifestProblem {
-                location: source.locate(span),
-                kind: *kind,
-                conflict: None,
-            });
-            invalid(problems.collect())
-        })?,
+        FileKind::Manifest | FileKind::Saved(_) => {
+            presets::expand(&mut file, &root, &mut preset_files).map_err(|problems| {
+                let problems = problems.into_iter().map(|(span, kind)| ManifestProblem {
+                    location: source.locate(span),
+                    kind: *kind,
+                    conflict: None,
+                });
+                invalid(problems.collect())
+            })?
+        }
         FileKind::Mutants => BTreeMap::new(),
     };
     let mut cx = Context::new(&source, root, declared_names(&file), has_build(&file));
     cx.libraries = libraries;
+    cx.written = written;
+    cx.preset_files = preset_files;
+    cx.has_project = !matches!(kind, FileKind::Saved(_));
     match read(&mut cx, &file) {
         Some(value) if cx.problems.is_empty() => Ok(value),
         _ => Err(invalid(cx.problems)),

@@ -4,6 +4,7 @@ mod env_files;
 mod load;
 mod names;
 mod samples;
+pub(crate) mod saved;
 mod warnings;
 
 pub(crate) use self::load::RootKeys;
@@ -117,6 +118,7 @@ pub struct Manifest {
     queries: Vec<Query>,
     /// The source text, with secrets masked.
     text: String,
+    saved: saved::SavedManifest,
 }
 
 impl Manifest {
@@ -126,9 +128,19 @@ impl Manifest {
     /// If a sample is invalid, or names a queue or a process that the manifest lacks.
     pub fn with_samples(mut self) -> Result<Self, crate::sample::SampleError> {
         for sample in samples::read_all(&self)? {
-            self.messages.add_sample(sample);
+            self.add_sample(sample);
         }
         Ok(self)
+    }
+
+    fn add_sample(&mut self, sample: crate::SubmitSample) {
+        self.saved.add_sample(&sample.path, &sample.head);
+        self.messages.add_sample(sample);
+    }
+
+    /// Returns the form that a recording keeps. Mask its secrets before you write it.
+    pub fn saved(&self) -> &saved::SavedManifest {
+        &self.saved
     }
 
     /// Returns whether one instance of `role` may run several jobs at once.

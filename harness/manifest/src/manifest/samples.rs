@@ -23,6 +23,14 @@ fn read(manifest: &Manifest, path: PathBuf) -> Result<SubmitSample, SampleError>
     let mut head = Sample::read(&path)?;
     head.tables.clear();
     head.files.clear();
+    check(manifest, path, head)
+}
+
+pub(super) fn check(
+    manifest: &Manifest,
+    path: PathBuf,
+    head: Sample,
+) -> Result<SubmitSample, SampleError> {
     let role = head
         .request
         .as_ref()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value as Json, json};
 
-use super::{Library, is_file, load};
+use super::{Library, PresetFiles, is_file, load};
 use crate::error::problem::ManifestErrorKind;
 use crate::protocol::Protocol;
 use crate::yaml::node::{Node, Value};
@@ -27,13 +27,17 @@ pub(crate) type Libraries = BTreeMap<String, (Library, Span)>;
 /// Expands every `uses` key, and every `consumes` key that names only a dependency.
 ///
 /// Also raises the default `limits` if a dependency needs long to recover a job.
-pub(crate) fn expand(file: &mut Node, root: &Path) -> Result<Libraries, Vec<Problem>> {
+pub(crate) fn expand(
+    file: &mut Node,
+    root: &Path,
+    files: &mut PresetFiles,
+) -> Result<Libraries, Vec<Problem>> {
     let mut libraries = Libraries::new();
     let mut problems = Vec::new();
     let mut consumed = BTreeMap::new();
     let mut recoveries = Vec::new();
     for (name, dependency) in entries(file.child_mut("dependencies")) {
-        let library = expand_dependency(dependency, root).unwrap_or_else(|problem| {
+        let library = expand_dependency(dependency, root, files).unwrap_or_else(|problem| {
             problems.push(problem);
             None
         });
@@ -75,13 +79,14 @@ pub(crate) fn expand(file: &mut Node, root: &Path) -> Result<Libraries, Vec<Prob
 fn expand_dependency(
     dependency: &mut Node,
     root: &Path,
+    files: &mut PresetFiles,
 ) -> Result<Option<(Library, Span)>, Problem> {
     let protocol = dependency.child("protocol").and_then(Node::text);
     let Some(protocol) = protocol.and_then(crate::protocol::find).map(Protocol::key) else {
         return Ok(None);
     };
-    let library_of = |uses: &str, span: Span| {
-        let preset = load(uses, root).map_err(|kind| (span, Box::new(kind)))?;
+    let mut library_of = |uses: &str, span: Span| {
+        let preset = load(uses, root, files).map_err(|kind| (span, Box::new(kind)))?;
         preset.library_for(protocol).ok_or_else(|| {
             let kind = ManifestErrorKind::PresetProtocol {
                 preset: uses.to_owned(),

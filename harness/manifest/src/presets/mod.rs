@@ -247,11 +247,20 @@ pub fn recognize(protocol: &dyn Protocol, calls: &[&Signature]) -> Option<Librar
     Some(library)
 }
 
-/// Loads the preset that `uses` names. A file's path is relative to `root`.
-fn load(uses: &str, root: &Path) -> Result<Preset, ManifestErrorKind> {
+/// The text of each preset file, by the path that the manifest has for it.
+pub(crate) type PresetFiles = BTreeMap<String, String>;
+
+/// Loads the preset that `uses` names. A file's path is relative to `root`. The file is read only if
+/// `files` lacks it, and is then added.
+fn load(uses: &str, root: &Path, files: &mut PresetFiles) -> Result<Preset, ManifestErrorKind> {
     if is_file(uses) {
-        let text = rehearsal_core::text::read(&root.join(uses));
-        let preset = text.map_err(|error| error.to_string());
+        let text = match files.get(uses) {
+            Some(text) => Ok(text.clone()),
+            None => rehearsal_core::text::read(&root.join(uses)),
+        };
+        let preset = text
+            .inspect(|text| _ = files.insert(uses.to_owned(), text.clone()))
+            .map_err(|error| error.to_string());
         return preset
             .and_then(|text| Preset::parse(uses, &text))
             .map_err(|reason| ManifestErrorKind::PresetFile {

@@ -128,7 +128,7 @@ fn recognizes_a_library_and_its_queues() {
 
 #[test]
 fn the_name_of_a_job_can_be_in_the_reply() {
-    let library = load("bullmq", Path::new("."))
+    let library = load("bullmq", Path::new("."), &mut PresetFiles::new())
         .unwrap()
         .library_for("redis")
         .unwrap();

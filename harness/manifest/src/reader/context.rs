@@ -12,12 +12,16 @@ use super::query::Query;
 use super::tls::check_text;
 use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::presets::Library;
+use crate::presets::PresetFiles;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
 use crate::values::template::{Template, TemplateError, TemplatePart};
 use crate::yaml::source::{Source, Span};
 use rehearsal_core::endpoint::Endpoint;
+
+/// Stands for a value that a saved manifest lacks. It is valid in a URL, which a mask is not.
+pub(crate) const UNSAVED: &str = "unsaved";
 
 /// The state that is shared by the functions that read each section of a manifest.
 ///
@@ -41,6 +45,11 @@ pub(crate) struct Context<'n> {
     /// Whether the manifest has build commands. If so, a missing program is not an error, because
     /// the build may create it.
     pub(crate) has_build: bool,
+    /// Whether the files and variables that the manifest names are at hand. They are not for a saved one.
+    pub(crate) has_project: bool,
+    /// The text to save, from before the presets were expanded.
+    pub(crate) written: String,
+    pub(crate) preset_files: PresetFiles,
     /// The library of each dependency that uses a preset, with the span of `uses`.
     pub(crate) libraries: BTreeMap<String, (Library, Span)>,
 }
@@ -108,6 +117,9 @@ impl<'n> Context<'n> {
             queues_without_insert: BTreeSet::new(),
             addresses: BTreeMap::new(),
             has_build,
+            has_project: true,
+            written: String::new(),
+            preset_files: PresetFiles::new(),
             libraries: BTreeMap::new(),
         }
     }
@@ -266,6 +278,10 @@ impl<'n> Context<'n> {
             if let TemplatePart::Placeholder(name) = part
                 && let Some(reference) = placeholders.env_reference(name)
             {
+                if !self.has_project {
+                    *part = TemplatePart::Text(UNSAVED.to_owned());
+                    continue;
+                }
                 match env::look_up(reference, &self.root) {
                     Ok((name, value)) => {
                         *part = TemplatePart::Text(value.clone());

@@ -230,7 +230,7 @@ fn check_program(cx: &mut Context<'_>, node: &Node, words: &[Template]) {
         return;
     };
     let path = cx.root.join(program);
-    if program.contains('/') && !path.is_file() {
+    if program.contains('/') && cx.has_project && !path.is_file() {
         let path = path.components().collect();
         let span = cx.source.narrow(node.span, program);
         cx.report(span, ManifestErrorKind::ProgramNotFound { path });

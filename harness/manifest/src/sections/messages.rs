@@ -736,7 +736,7 @@ fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Mes
     let content = table.require(cx, KindKeys::CONTENT).and_then(|node| {
         let written = text(cx, node, &key_path)?;
         let path = cx.root.join(written);
-        if !path.is_file() {
+        if cx.has_project && !path.is_file() {
             return cx.fail(node.span, ManifestErrorKind::FileNotFound { path });
         }
         Some(PathBuf::from(written))

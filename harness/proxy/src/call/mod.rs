@@ -22,7 +22,7 @@ pub use self::batch::{Batch, BatchEntry, RefusedEntry};
 pub use self::confirmed::{Attribute, ConfirmedEffect, MessageContent, QueueMessage};
 pub use self::correlate::{CallContext, Correlate, QueueNames, subjects_from_ids};
 pub use self::queue::{Item, QueueEffect};
-pub use self::reply::{Conflict, DurableStatement, ProtocolResponse, Reply};
+pub use self::reply::{DurableStatement, ProtocolResponse, Reply};
 pub use self::request::{PollKind, ProtocolRequest, Request};
 pub use self::subject::is_distinctive;
 pub use self::subject::{Effect, IdCandidate, Subject};

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use rehearsal_core::evidence::Conflict;
 use rehearsal_core::sql::Sql;
 
 use super::{QueueEffect, Request};
@@ -155,11 +156,4 @@ pub trait DurableStatement {
 
     /// Returns the values that the database returned for the rows that the statement inserted.
     fn inserted_values(&self) -> Vec<String>;
-}
-
-/// The reason why a database rejects a statement that would succeed by itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Conflict {
-    Deadlock,
-    UniqueViolation,
 }

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use futures::future::BoxFuture;
 use rehearsal_clock::Obstacle;
 use rehearsal_core::catalog::Catalog;
+use rehearsal_core::evidence::StoredWork;
 use rehearsal_core::ids::Caller;
 use rehearsal_core::ids::{CallId, DependencyName};
 use rehearsal_core::rows::{LoadError, Shift, Tables};
@@ -363,16 +364,6 @@ impl QueueFailure {
             reason: error.to_string(),
         }
     }
-}
-
-/// Jobs that are waiting in a place that the manifest does not declare.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredWork {
-    /// The name of the place, such as a Redis key.
-    pub location: String,
-    pub count: usize,
-    /// The time until the first job is due, if the jobs are scheduled. Negative if it is overdue.
-    pub due_in_seconds: Option<i64>,
 }
 
 /// A queue that the manifest does not declare.

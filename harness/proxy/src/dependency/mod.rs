@@ -25,7 +25,7 @@ pub use self::error::ProvideError;
 pub use self::external::{Account, RunNames};
 pub use self::lease::{
     ClientPorts, Expiry, Lease, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues,
-    RedriveStep, SqlDatabase, StoredWork, UndeclaredQueue,
+    RedriveStep, SqlDatabase, UndeclaredQueue,
 };
 pub use self::process::{LaunchError, ServerProcess};
 pub use self::provider::{

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
+use rehearsal_core::evidence::StoredWork;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::{Store, StoreKind};
 use rehearsal_manifest::Provide;
@@ -19,7 +20,7 @@ use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
     ClientPorts, ClockScope, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login,
     ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues, RunNames, Server,
-    ServerContext, StoredWork,
+    ServerContext,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use indexmap::IndexMap;
 use rehearsal_clock::Time;
+use rehearsal_core::evidence::StoredWork;
 use rehearsal_core::state::Record;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
-use rehearsal_proxy::dependency::{Account, Expiry, StoredWork};
+use rehearsal_proxy::dependency::{Account, Expiry};
 
 use super::client::{ClientError, ConnectionSettings, RedisClient};
 use super::confinement::{Confinement, account_rules, denied_commands};

@@ -6,13 +6,13 @@ use std::time::Instant;
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
-use rehearsal_explore::{
-    Coverage, ExploreError, FaultKind, Finding, Outcome, Outcomes, Request, Rerun, Summary,
-    findings,
-};
+use rehearsal_explore::{ExploreError, Outcomes};
 use rehearsal_gherkin::report::{RerunCommand, describe_errors};
 use rehearsal_gherkin::{Evidence, Project as _, RunEvent, RunInfo, RunOptions, with_shared};
 use rehearsal_run::{Exit, Interrupt};
+use rehearsal_verdict::{
+    Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Rerun, Summary, findings,
+};
 
 use super::outcome::Verdict;
 use crate::exploration_report::to_results;
@@ -225,8 +225,9 @@ impl Exploration {
         let sql = SqlDetail::Short;
         let mut text = String::new();
         if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
-            text = summary.text(explored, sql);
-            let saved = summary.save(explored, &run.directory).err();
+            text = summary.text(&explored.effort, sql);
+            let saved =
+                rehearsal_explore::save_report(summary, &explored.effort, &run.directory).err();
             evidence
                 .extend(saved.map(|error| Evidence::new(Exit::HarnessError, error.to_string())));
         }
@@ -295,8 +296,8 @@ fn explore(
             return (None, vec![Evidence::new(Exit::Invalid, message)]);
         }
     };
-    if let Err(error) = ExploreError::check_processes(&request.processes, suite.manifest()) {
-        return (None, vec![to_evidence(error)]);
+    if let Err(error) = JudgeError::check_processes(&request.processes, suite.manifest()) {
+        return (None, vec![to_evidence(error.into())]);
     }
     let (result, failure) = with_shared(suite, run, interrupt, &mut |_: &RunEvent| {}, |shared| {
         rehearsal_explore::explore(shared, &request, &Outcomes::new(), interrupt, &mut |_| {})

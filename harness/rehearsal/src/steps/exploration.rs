@@ -8,15 +8,13 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_engine::rehearsal::Environment;
-use rehearsal_explore::{
-    DamageKey, Exploration, ExploreError, FaultKind, Finding, Mark, Outcomes, Phase, Request,
-    findings,
-};
+use rehearsal_explore::{Exploration, ExploreError, Outcomes};
 use rehearsal_gherkin::{
     Arguments, Context, RunOptions, ScenarioIssue, StepDefinition, StepError, StepIssue, Table,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, Interrupt};
+use rehearsal_verdict::{DamageKey, Damaged, FaultKind, Finding, Mark, Phase, Request, findings};
 use tokio::task::JoinHandle;
 
 use super::{ScenarioWorld, Step, StepResult};
@@ -83,7 +81,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
                     let explored = world.explorer().results()?;
                     check_compared(explored, &state)?;
                     let is_meant = |key: &DamageKey| {
-                        key.state == state && DAMAGE.contains(&(&damage, key.kind))
+                        key.state.to_string() == state && DAMAGE.contains(&(&damage, key.kind))
                     };
                     check_findings(explored, is_meant)
                 },
@@ -276,8 +274,7 @@ fn check_compared(explored: &Exploration, state: &str) -> StepResult {
             !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_')
         })
     };
-    // Damage that a rule shows has the rule's ID in parentheses in place of a state.
-    if state.starts_with('(') || stores.iter().any(is_inside) {
+    if Damaged::from(state.to_owned()).address().is_none() || stores.iter().any(is_inside) {
         return Ok(());
     }
     let stores = rehearsal_core::text::short_list(stores);
@@ -369,7 +366,11 @@ pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
     for (name, value) in options.into_iter().flatten() {
         let _ = writeln!(scenario, "      | {name} | {value} |");
     }
-    let quote = if key.state.contains('"') { '\'' } else { '"' };
+    let quote = if key.state.to_string().contains('"') {
+        '\''
+    } else {
+        '"'
+    };
     let _ = match DAMAGE.iter().find(|(_, mark)| *mark == key.kind) {
         Some((damage, _)) => writeln!(
             scenario,

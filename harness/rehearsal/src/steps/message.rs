@@ -1,7 +1,8 @@
 //! Steps that declare and submit messages.
 
+use rehearsal_core::evidence::RejectionCause;
 use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_engine::rehearsal::{Rehearsal, RejectionCause, Submission};
+use rehearsal_engine::rehearsal::{Rehearsal, Submission};
 use rehearsal_gherkin::{StepDefinition, StepError};
 
 use super::{Messages, ScenarioWorld, Step, StepResult};

@@ -8,11 +8,11 @@ use regex::Regex;
 use rehearsal_core::call::Side;
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, Fault, Point, Times, Trigger};
-use rehearsal_explore::FaultKind;
 use rehearsal_gherkin::{
     Argument, Inputs, MESSAGES, ParameterType, Parameters, Value, parse_messages,
 };
 use rehearsal_manifest::{Manifest, Observation, Pattern, StageTrigger, built_in_totals};
+use rehearsal_verdict::FaultKind;
 
 use super::count::Count;
 use super::exploration::DAMAGE;

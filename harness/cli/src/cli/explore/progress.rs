@@ -7,13 +7,12 @@ use std::time::Duration;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::gate::AcceptedFindings;
-use rehearsal_explore::{
-    DamageKey, Inspection, Outcome, Owner, Progress, Rerun, Suspicion, TestPlan, findings,
-};
+use rehearsal_explore::{Inspection, Progress, Suspicion};
 use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_run::Exit;
+use rehearsal_verdict::gate::AcceptedFindings;
+use rehearsal_verdict::{DamageKey, Outcome, Owner, Rerun, TestPlan, findings};
 
 use crate::cli::Console;
 

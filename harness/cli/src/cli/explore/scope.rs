@@ -5,11 +5,11 @@ use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches as _};
 use rehearsal_core::ids::RoleName;
-use rehearsal_explore::{ExploreError, FaultKind, Request};
 use rehearsal_gherkin::{RunInfo, RunOptions};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Shard;
 use rehearsal_run::accepted::{read_json, write_json};
+use rehearsal_verdict::{FaultKind, JudgeError, Request};
 use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
@@ -199,7 +199,7 @@ pub(super) fn build_request(
 ) -> Result<Request, CommandError> {
     let fault_kinds = scope.fault_kinds()?;
     let processes = scope.processes();
-    ExploreError::check_processes(&processes, manifest).map_err(|error| {
+    JudgeError::check_processes(&processes, manifest).map_err(|error| {
         let help = error.help().unwrap_or_default();
         CommandError::invalid(miette::miette!(help = help, "{error} for `--process`"))
     })?;

@@ -80,7 +80,6 @@ pub(crate) use self::pending_work::{CONSUMER_IDLE_AFTER, TIMER_IDLE_AFTER};
 pub use self::recording::RecordedCall;
 pub use self::redelivery::ExpireError;
 pub(crate) use self::shared::Injector;
-pub use self::survey::{AnsweredCall, Hit, SurveyedCall};
 
 /// A handle to the components that process the calls of one rehearsal.
 #[derive(Clone)]

@@ -16,9 +16,9 @@ use rehearsal_manifest::protocol::ReceiveMode;
 
 use super::shared::{Shared, State};
 use crate::fault::Times;
-use crate::rehearsal::not_idle::Reason;
 use crate::rehearsal::tracking::consumers::QueueRef;
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
+use rehearsal_core::evidence::Reason;
 
 /// Reports the work that is still in progress.
 pub(crate) struct PendingWorkTracker {

@@ -10,14 +10,14 @@ use std::time::Instant;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use regex::Regex;
-use rehearsal_core::call::PartitionUse;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::catalog::Catalog;
+use rehearsal_core::evidence::{AnsweredCall, Hit, SurveyedCall};
 use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, FaultId, Incarnation};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_manifest::Manifest;
-use rehearsal_proxy::call::{Announcement, ConfirmedEffect, Conflict, ProtocolResponse};
+use rehearsal_proxy::call::{Announcement, ConfirmedEffect, ProtocolResponse};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::intercept::{Call, Reply};
 use rustc_hash::FxBuildHasher;
@@ -171,7 +171,7 @@ impl Survey {
                 normalized: self.examiner().examine(call, normalized),
                 values: value_digests(call),
                 takes_permanent_lock: call.request.inner().takes_permanent_lock(),
-                began: self.shared.time().now(),
+                began: self.shared.time().now().into(),
             };
             let is_same = |first: &SurveyedCall| {
                 first.incarnation == surveyed.incarnation && first.normalized == surveyed.normalized
@@ -234,7 +234,7 @@ impl Survey {
                 partition: call.request.inner().partition().cloned().map(Box::new),
                 is_from_child: origin == Some(&true),
                 is_awaited,
-                answered: self.shared.time().now(),
+                answered: self.shared.time().now().into(),
                 kind,
                 is_durable,
                 wrote,
@@ -271,7 +271,7 @@ impl Survey {
                 incarnation,
                 call: call.id,
                 values: value_digests(call),
-                at: self.shared.time().now(),
+                at: self.shared.time().now().into(),
             });
         }
     }
@@ -343,64 +343,6 @@ impl Survey {
     fn entries(&self) -> MutexGuard<'_, Option<Entries>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// A call that a process made.
-#[derive(Clone, Debug)]
-pub struct SurveyedCall {
-    pub id: CallId,
-    pub incarnation: Incarnation,
-    pub normalized: Arc<NormalizedCall>,
-    /// Two digests of the values in the request. The first leaves out timestamps. The second also
-    /// leaves out numbers and generated IDs. For a commit, both depend on whether its transaction
-    /// found any data.
-    pub values: [u64; 2],
-    /// Whether the call takes a lock that a crash of the caller does not release.
-    pub takes_permanent_lock: bool,
-    pub began: Instant,
-}
-
-/// A call to which the dependency replied. A fault may have kept the reply from the caller.
-#[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
-pub struct AnsweredCall {
-    pub call: SurveyedCall,
-    pub answered: Instant,
-    pub kind: ReplyKind,
-    /// Whether the call may have made a change that survives a crash of the caller.
-    pub is_durable: bool,
-    /// Whether the caller waits for the reply. If not, it may be further along when it is killed.
-    pub is_awaited: bool,
-    /// Whether the reply confirms a durable write. Changes to queues do not count.
-    pub wrote: bool,
-    /// Whether a child of the process made the call. Finding out means reading `/proc`, so this is
-    /// always `false` without `Plan::enable_child_tracking`.
-    pub is_from_child: bool,
-    /// Whether a transaction is open after the call.
-    pub is_in_transaction: bool,
-    /// The conflict for which the server rejected the call.
-    pub conflict: Option<Conflict>,
-    /// The number of queue messages that the call sent.
-    pub sent: usize,
-    /// The number of queue messages that the call received.
-    pub received: usize,
-    /// The number of queue messages that the call deleted or released.
-    pub settled: usize,
-    /// The name of the first job that the call received or loaded, if a preset can tell.
-    pub job: Option<String>,
-    /// The partition, if the call goes to Kafka.
-    pub partition: Option<Box<PartitionUse>>,
-}
-
-/// A call at which a fault was triggered.
-#[derive(Clone, Debug)]
-pub struct Hit {
-    fault: FaultId,
-    pub incarnation: Incarnation,
-    pub call: CallId,
-    /// See [`SurveyedCall::values`].
-    pub values: [u64; 2],
-    pub at: Instant,
 }
 
 /// Returns whether `process` has just received a job whose message has no name. Some queues hold only

@@ -7,7 +7,6 @@
 
 mod protection;
 mod records;
-mod refusal;
 mod scratch;
 mod sqlite;
 
@@ -28,8 +27,8 @@ pub use self::protection::FilesError;
 pub(super) use self::protection::Protection;
 use self::protection::Roots;
 use self::records::Difference;
-pub use self::refusal::{FileAccess, RefusedWrite};
 use self::scratch::Scratch;
+use rehearsal_core::evidence::FileAccess;
 
 /// A larger file would be copied into every rehearsal of its sample.
 const MAX_SAMPLE_FILE_LEN: u64 = 16 << 20;

@@ -16,9 +16,9 @@ use rehearsal_core::state::{HOME, PROJECT, TEMPORARY};
 use rehearsal_manifest::{Backlog, Manifest};
 use rehearsal_process::Registry;
 
-use super::refusal::{FileAccess, RefusedWrite};
 use super::{absolute_variable, sqlite};
 use crate::rehearsal::network::role_of;
+use rehearsal_core::evidence::{FileAccess, RefusedWrite};
 
 /// Lists the paths to allow if the machine has no views, as `PATH` does. It is for a throwaway checkout.
 const DISPOSABLE_VARIABLE: &str = "REHEARSE_DISPOSABLE";

@@ -1,3 +1,6 @@
+use rehearsal_core::evidence::StoredWork;
+use rehearsal_core::ids::Incarnation;
+
 use super::*;
 
 fn explained(reason: Reason) -> ExplainedReason {

@@ -29,6 +29,7 @@ use super::network::read_endpoints;
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::presets::Library;
+use crate::protocol::Capability;
 use crate::protocol::amqp::AMQP;
 use crate::protocol::http::{HTTP, HttpConfig, Route};
 use crate::protocol::kafka::KAFKA;
@@ -78,6 +79,23 @@ pub struct UsedPreset {
 }
 
 impl Dependency {
+    /// Returns why the harness cannot restart the server, as the rest of a sentence about it.
+    pub fn obstacle_to_restart(&self) -> Option<&'static str> {
+        let reason = match self.provide {
+            Provide::Stub => "is a stub, which has no server to restart",
+            Provide::External { .. } => "is an external server, which the harness never stops",
+            Provide::Process { .. } => "is a process of the system, not a server of the harness",
+            _ if !self.protocol.supports(Capability::StopServer) => {
+                "uses a protocol whose servers the harness cannot restart"
+            }
+            Provide::Container { image: Some(_), .. } if !self.protocol.images_keep_data() => {
+                "runs in a custom image, which may lose data that the hosted service keeps"
+            }
+            Provide::Embedded | Provide::Container { .. } => return None,
+        };
+        Some(reason)
+    }
+
     /// Returns the worker library that `uses` names.
     pub fn library(&self) -> Option<&Library> {
         self.preset.as_ref().map(|preset| &preset.library)

@@ -121,6 +121,7 @@ fn read_file(cx: &mut Context<'_>, span: Span, written: &str) -> Option<PathBuf>
     let file = cx.root.join(written);
     match read_certificates(&file) {
         Ok(_) => Some(file),
+        Err(_) if !cx.has_project => Some(file),
         Err(error) => report_tls_error(
             cx,
             span,

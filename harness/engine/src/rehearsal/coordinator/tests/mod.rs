@@ -40,8 +40,8 @@ use tokio::sync::watch;
 
 use super::{Coordinator, CoordinatorInner, Injector};
 use crate::fault::{Effect, Fault, Point, Times};
-use crate::rehearsal::Reason;
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
+use rehearsal_core::evidence::Reason;
 
 /// A coordinator with one running process, which has the role `packer`.
 struct Fixture {

@@ -1,0 +1,139 @@
+//! `rehearse analyze RUN`: judges a saved exploration again.
+
+use std::fmt::Write as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Instant;
+
+use rehearsal_core::normalized::SqlDetail;
+use rehearsal_core::text::plural;
+use rehearsal_explore::read_recording;
+use rehearsal_gherkin::Evidence;
+use rehearsal_manifest::Manifest;
+use rehearsal_run::{Exit, command_line};
+use rehearsal_verdict::gate::GatedRun;
+use rehearsal_verdict::{Missing, Recording, Rerun, Summary};
+
+use super::scope::ScopeArguments;
+use super::{Conclusion, check, print_findings, to_gate_error};
+use crate::cli::options::{AcceptArguments, SystemArguments};
+use crate::cli::{CommandError, Console, ManifestArgument};
+
+/// A run that was interrupted early lacks hundreds of tests.
+const MAX_LISTED: usize = 10;
+
+/// Judges the recording in the file at `path`.
+pub(in crate::cli) fn analyze(
+    path: &Path,
+    manifest: &ManifestArgument,
+    gate: &AcceptArguments,
+    sql: SqlDetail,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let started = Instant::now();
+    let recording = read_recording(path).map_err(|error| {
+        CommandError::invalid(miette::miette!(
+            help = "`rehearse explore` saves a recording at its end; pass the directory that it prints after `results:`",
+            "{error}"
+        ))
+    })?;
+    let request = &recording.request;
+    if !request.job_names.is_empty() || request.point.is_some() {
+        gate.reject("a run with `--job` or `--point`")?;
+    }
+    let files = gate.open(manifest)?;
+    let system = Arc::new(restore(&recording, manifest, console)?);
+    let analysis = rehearsal_verdict::analyze(&system, &recording)
+        .map_err(|error| to_gate_error(&error.into(), sql, files.accepted.is_some()))?;
+    let arguments = SystemArguments {
+        manifest: manifest.clone(),
+        ..SystemArguments::default()
+    };
+    // A recording may have been copied without the rest of its run.
+    let options = ScopeArguments::read(&request.directory).map(|scope| scope.to_args());
+    let run = GatedRun::new(&analysis.plan, &analysis.outcomes, request);
+    let checked = check(&files, &run);
+    let summary = Summary {
+        plan: &analysis.plan,
+        outcomes: &analysis.outcomes,
+        rerun: Rerun::Command([options.unwrap_or_default(), arguments.to_args()].concat()),
+        gate: checked.as_ref(),
+    };
+    if !analysis.plan.tests.is_empty() {
+        print_findings(&summary, sql, console);
+        let overview = summary.overview(analysis.outcomes.len(), started.elapsed(), sql);
+        console.print(&format!("{}\n{overview}", summary.tables(sql)));
+    }
+    let missing = describe_missing(&analysis.missing);
+    if let Some(text) = &missing {
+        console.print(&sql.format_text(&format!("\n{text}\n")));
+    }
+    let accept = [
+        vec![path.display().to_string()],
+        arguments.to_args(),
+        gate.to_accept_args(),
+    ];
+    let conclusion = Conclusion {
+        summary,
+        run,
+        shard: request.shard,
+        accept_command: command_line("analyze", &accept.concat()),
+        evidence: Vec::from_iter(missing.map(|text| Evidence::new(Exit::Inconclusive, text))),
+        duration: started.elapsed(),
+    };
+    let info = arguments.new_run(&system.name, request.seed);
+    conclusion.write(files, &info, &manifest.path(), None, console)
+}
+
+/// Returns the recorded manifest, with the `explore` section of the current one if there is one. The
+/// other sections decide how the system runs, which a recording cannot change.
+fn restore(
+    recording: &Recording,
+    argument: &ManifestArgument,
+    console: &mut Console,
+) -> Result<Manifest, CommandError> {
+    let mut manifest = recording.manifest.restore().map_err(|error| {
+        CommandError::invalid(miette::Report::new(error).wrap_err(
+            "the recorded manifest is not valid for this version; run `rehearse explore` again",
+        ))
+    })?;
+    if !argument.is_available() {
+        console.print(&format!(
+            "analyzing {} with its recorded manifest\n",
+            manifest.name
+        ));
+        return Ok(manifest);
+    }
+    let path = argument.path();
+    let current = Manifest::load(&path).map_err(CommandError::invalid)?;
+    if current.name != manifest.name {
+        return Err(CommandError::invalid(miette::miette!(
+            help = "pass the matching manifest with `--manifest FILE`",
+            "the exploration was recorded for `{}`, but {} describes `{}`",
+            manifest.name,
+            path.display(),
+            current.name
+        )));
+    }
+    console.print(&format!(
+        "analyzing {} with the `explore` section of {}; any other change needs a new run\n",
+        manifest.name,
+        path.display()
+    ));
+    manifest.explore = current.explore;
+    Ok(manifest)
+}
+
+fn describe_missing(missing: &[Missing]) -> Option<String> {
+    if missing.is_empty() {
+        return None;
+    }
+    let mut text = format!("the recording lacks {}:\n", plural(missing.len(), "run"));
+    for run in missing.iter().take(MAX_LISTED) {
+        let _ = writeln!(text, "  {run}");
+    }
+    if missing.len() > MAX_LISTED {
+        let _ = writeln!(text, "  and {} more", missing.len() - MAX_LISTED);
+    }
+    Some(text + "help: run `rehearse explore` for a complete verdict")
+}

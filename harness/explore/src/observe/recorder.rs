@@ -1,0 +1,305 @@
+//! Makes the control runs that the verdict asks for, and adds them to the recording.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use rehearsal_core::evidence::AnsweredCall;
+use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
+use rehearsal_run::{Interrupt, Scheduler, Slot};
+use rehearsal_verdict::behavior::Behavior;
+use rehearsal_verdict::behavior::baseline::Baseline;
+use rehearsal_verdict::behavior::sweepers::is_suspected;
+use rehearsal_verdict::model::flow::SourcedCall;
+use rehearsal_verdict::model::kinds::kinds;
+use rehearsal_verdict::model::routine::Routine;
+use rehearsal_verdict::recording::control::{
+    Control, ControlId, FurtherControls, Unavailable, Variant,
+};
+use rehearsal_verdict::{JudgeError, Recording, Request};
+use tokio::sync::watch;
+
+use crate::error::ExploreError;
+use crate::observe::control::{loads, run_controls};
+use crate::observe::serial::{run_serial, run_with_stacks};
+use crate::observe::sweepers;
+use crate::source::{self, Files, TracedCall};
+use crate::system::deployment::Context;
+use crate::system::refusals::Refusals;
+use crate::system::start_limit::StartLimit;
+use crate::system::timings::Timings;
+
+/// A test does not wait for a library's slower timers, such as its search for stalled jobs. A race would do so
+/// in real time, until the held job has lost its lease.
+const MAX_AWAITED_UPKEEP: std::time::Duration = std::time::Duration::from_millis(2500);
+
+/// A system whose first control runs are over. All tests share it.
+pub(crate) struct Recorder {
+    pub(crate) context: Context,
+    pub(crate) behavior: Behavior,
+    further: FurtherControls,
+    /// The further controls that have begun. A test that needs one of them waits for it.
+    begun: Mutex<BTreeMap<ControlId, Arc<OnceLock<()>>>>,
+    /// See [`Self::calls_with_stacks`].
+    stacks: BTreeMap<Option<String>, OnceLock<Option<Vec<TracedCall>>>>,
+}
+
+/// The results of one attempt at the first controls.
+pub(crate) struct FirstRuns {
+    pub(crate) recording: Recording,
+    /// The error says why the runs allow no test.
+    pub(crate) baseline: Result<Baseline, JudgeError>,
+    /// See the same field of `Controls`.
+    pub(crate) afterward: Vec<AnsweredCall>,
+}
+
+impl Recorder {
+    /// Adapts the waits of `context` to what the first controls have shown.
+    pub(crate) fn new(
+        mut context: Context,
+        behavior: Behavior,
+        recording: &Recording,
+        afterward: &[AnsweredCall],
+    ) -> Self {
+        let manifest = Arc::clone(context.manifest());
+        let flow = &behavior.flows[0];
+        context.housekeeping = Arc::new(sweepers::housekeeping(afterward, flow));
+        context.has_no_sweeper =
+            context.stride == Stride::Fast && !is_suspected(&manifest, afterward, flow);
+        let mut routine = (*context.routine()).clone();
+        routine.forget_slow_polls(MAX_AWAITED_UPKEEP, |call| {
+            // Only with a preset do the queues show whether a job is waiting for such a poll.
+            flow.is_upkeep(call)
+                && (call.is_preparation()
+                    || manifest.dependencies[&call.dependency].preset.is_some())
+        });
+        context.routine = watch::channel(Arc::new(routine)).1;
+        Self {
+            context,
+            behavior,
+            further: recording.further.clone(),
+            begun: Mutex::default(),
+            stacks: kinds(&manifest)
+                .into_iter()
+                .map(|kind| (kind, OnceLock::new()))
+                .collect(),
+        }
+    }
+
+    /// Calls `derive` until it has the controls that it asks for.
+    pub(crate) fn with_controls<T>(
+        &self,
+        context: &Context,
+        slot: &Slot,
+        derive: impl Fn() -> Result<T, Unavailable>,
+    ) -> Result<T, JudgeError> {
+        loop {
+            match derive() {
+                Ok(value) => return Ok(value),
+                Err(Unavailable::Failed(error)) => return Err(error),
+                Err(Unavailable::Missing(controls)) => self.record(controls, context, slot),
+            }
+        }
+    }
+
+    /// Runs each of `controls`, unless another test has already done so.
+    pub(crate) fn record(&self, controls: Vec<Control>, context: &Context, slot: &Slot) {
+        for Control { id, runs } in controls {
+            let done = {
+                let mut begun = self.begun.lock().unwrap_or_else(PoisonError::into_inner);
+                Arc::clone(begun.entry(id.clone()).or_default())
+            };
+            done.get_or_init(|| {
+                let result = slot.block_on(run_serial(context, &runs));
+                let result =
+                    result.unwrap_or_else(|error| Err(RehearsalError::Thread(error).into()));
+                self.further
+                    .insert(id, result.map_err(ExploreError::into_recorded));
+            });
+        }
+    }
+
+    /// Returns the calls for one message of `kind`, each with its stacks. The first use costs a
+    /// rehearsal. Returns `None` if that fails, or the manifest turns source lines off.
+    pub(crate) fn calls_with_stacks(
+        &self,
+        kind: Option<&String>,
+        slot: &Slot,
+    ) -> Option<&[TracedCall]> {
+        if self
+            .context
+            .manifest()
+            .source
+            .as_ref()
+            .is_some_and(Vec::is_empty)
+        {
+            return None;
+        }
+        let mut workloads = self.behavior.baseline.workloads.values();
+        let workload = workloads.find(|workload| workload.load.kind.as_ref() == kind)?;
+        let rehearse = || {
+            // The hooks need snapshots of their own, which pay off only if several kinds use them.
+            let mut context = self.context.careful();
+            if self.behavior.flows.len() > 1 {
+                context.snapshots.clone_from(&self.context.snapshots);
+            }
+            slot.block_on(run_with_stacks(
+                &context,
+                &workload.serial(&[1], Variant::FIRST),
+            ))
+            .ok()?
+        };
+        self.stacks[&workload.load.kind]
+            .get_or_init(rehearse)
+            .as_deref()
+    }
+
+    /// Looks up the source lines of `kinds`, and returns all that are known. A failure only loses lines.
+    pub(crate) fn find_sources(
+        self: &Arc<Self>,
+        kinds: BTreeSet<Option<String>>,
+        interrupt: &Interrupt,
+    ) -> Vec<(Option<String>, Vec<SourcedCall>)> {
+        let jobs = kinds.into_iter().map(|kind| {
+            let recorder = Arc::clone(self);
+            move |slot: &Slot| _ = recorder.calls_with_stacks(kind.as_ref(), slot)
+        });
+        let scheduler = Scheduler::new(self.context.request.jobs, 0);
+        scheduler
+            .run(jobs.enumerate(), || interrupt.is_raised())
+            .for_each(drop);
+        let files = LazyCell::new(|| Files::new(self.context.manifest()));
+        let sources = self.behavior.flows.iter().filter_map(|flow| {
+            let calls = self.stacks[&flow.kind].get()?.as_ref()?;
+            Some((flow.kind.clone(), source::find(flow, calls, &files)))
+        });
+        sources.collect()
+    }
+}
+
+/// Returns a context that knows nothing about the system yet, and the sender for its routine.
+pub(crate) fn new_context(
+    environment: &Arc<Environment>,
+    request: &Request,
+    may_fork: bool,
+) -> (Context, watch::Sender<Arc<Routine>>) {
+    let (sender, routine) = watch::channel(Arc::default());
+    // A shortcut would change the time that a recovery takes.
+    let may_hurry = request.takes_shortcuts() && environment.manifest().limits.recovery.is_none();
+    let context = Context {
+        environment: Arc::clone(environment),
+        request: Arc::new(request.clone()),
+        routine,
+        stride: if may_hurry {
+            Stride::Fast
+        } else {
+            Stride::Careful
+        },
+        snapshots: (may_hurry && may_fork)
+            .then(|| std::array::from_fn(|_| Arc::new(environment.snapshots()))),
+        timings: Timings::default(),
+        housekeeping: Arc::default(),
+        has_no_sweeper: false,
+        starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
+        refused_connections: Refusals::default(),
+    };
+    (context, sender)
+}
+
+/// Runs the first controls. If they fail on forked processes, calls `on_repeat` and runs them again on
+/// fresh ones.
+pub(crate) fn run_first_controls(
+    environment: &Arc<Environment>,
+    request: &Request,
+    interrupt: &Interrupt,
+    on_repeat: &mut dyn FnMut(),
+) -> Result<(Context, FirstRuns), ExploreError> {
+    if !environment.manifest().messages.can_be_submitted() {
+        return Err(RehearsalError::NoSubmit.into());
+    }
+    let describe_failure = |runs: &Result<FirstRuns, ExploreError>| match runs {
+        Ok(runs) => runs.baseline.as_ref().err().map(ToString::to_string),
+        Err(error) => Some(error.to_string()),
+    };
+    let (mut context, sender) = new_context(environment, request, request.fork);
+    let mut runs = attempt(&context, sender, interrupt)?;
+    let mut discarded = Refusals::default();
+    if describe_failure(&runs).is_some() && context.has_forked() {
+        on_repeat();
+        let may_fork = false;
+        let (fresh, sender) = new_context(environment, request, may_fork);
+        discarded = std::mem::replace(&mut context, fresh).refused_connections;
+        runs = attempt(&context, sender, interrupt)?;
+    }
+    let mut refusals = context.refused_connections.fatal(&discarded);
+    // The error of a run starts with its own refusals.
+    let error = describe_failure(&runs);
+    refusals.retain(|refusal| error.as_ref().is_none_or(|error| !error.contains(refusal)));
+    if refusals.is_empty() {
+        return Ok((context, runs?));
+    }
+    Err(ExploreError::Refused { refusals, error })
+}
+
+/// Makes one attempt at the first controls. The outer error means that they did not run to their end.
+fn attempt(
+    context: &Context,
+    sender: watch::Sender<Arc<Routine>>,
+    interrupt: &Interrupt,
+) -> Result<Result<FirstRuns, ExploreError>, ExploreError> {
+    let loads = loads(context);
+    if loads.is_empty() {
+        let names = context.request.job_names.join("`, `");
+        let kinds = context.manifest().messages.kinds.keys();
+        return Err(JudgeError::unknown_job(names, kinds).into());
+    }
+    let context = context.clone();
+    let job = move |slot: &Slot| {
+        slot.block_on(async {
+            let controls = run_controls(&context, &sender, &loads).await?;
+            let recording = Recording::new(context.manifest(), &context.request, controls.recorded);
+            Ok(FirstRuns {
+                baseline: derive_baseline(&context, &recording).await,
+                recording,
+                afterward: controls.afterward,
+            })
+        })
+    };
+    let runs = run_jobs(vec![job], interrupt)?.remove(0);
+    Ok(runs.map_err(RehearsalError::Thread)?)
+}
+
+/// Derives the baseline, and adds to `recording` the runs that this takes.
+async fn derive_baseline(context: &Context, recording: &Recording) -> Result<Baseline, JudgeError> {
+    loop {
+        let controls = match Baseline::new(context.manifest(), recording) {
+            Ok(baseline) => return Ok(baseline),
+            Err(Unavailable::Failed(error)) => return Err(error),
+            Err(Unavailable::Missing(controls)) => controls,
+        };
+        for Control { id, runs } in controls {
+            // These runs look for random values, which copies of a snapshot would repeat.
+            let result = run_serial(&context.careful(), &runs).await;
+            recording
+                .further
+                .insert(id, result.map_err(ExploreError::into_recorded));
+        }
+    }
+}
+
+/// Runs all `jobs` at once, and returns their results in order.
+pub(crate) fn run_jobs<T: Send + 'static>(
+    jobs: Vec<impl FnOnce(&Slot) -> T + Send + 'static>,
+    interrupt: &Interrupt,
+) -> Result<Vec<T>, ExploreError> {
+    let count = jobs.len();
+    let scheduler = Scheduler::new(NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN), 0);
+    let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
+    let results: BTreeMap<_, _> = results.collect();
+    if results.len() < count {
+        return Err(ExploreError::Interrupted);
+    }
+    let results = results.into_values().collect::<Result<_, _>>();
+    Ok(results.map_err(RehearsalError::Thread)?)
+}

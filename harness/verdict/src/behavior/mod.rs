@@ -1,0 +1,271 @@
+//! What a system does without faults: its calls, and the states in which it must end.
+
+pub mod baseline;
+pub mod sweepers;
+pub mod workload;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use rehearsal_core::evidence::FileAccess;
+use rehearsal_manifest::{Manifest, Submit};
+
+use self::baseline::Baseline;
+use self::workload::Workload;
+use crate::model::coverage::Gap;
+use crate::model::error::JudgeError;
+use crate::model::flow::Flow;
+use crate::model::health::are_workers_idle;
+use crate::model::jobs::JobCoverage;
+use crate::model::kinds::{job_of, kinds, merge_kinds};
+use crate::model::outcome::Outcome;
+use crate::model::point::{Load, TestCase, select};
+use crate::model::request::Request;
+use crate::model::routine::Routine;
+use crate::model::trace::{Span, Trace};
+use crate::plan::{
+    Scope, TestPlan, Traces, combine, order_pairs, selection, trace_coverage, uncompared,
+};
+use crate::recording::Recording;
+
+/// What a system does without faults.
+pub struct Behavior {
+    pub(crate) manifest: Arc<Manifest>,
+    pub(crate) request: Request,
+    pub(crate) routine: Arc<Routine>,
+    pub baseline: Baseline,
+    /// The calls of each kind of message that is tested.
+    pub flows: Vec<Flow>,
+    /// The kinds that are not tested, because they cause the same calls as another.
+    equivalent_kinds: Vec<String>,
+    /// The crash points of each workload that is tested.
+    traces: BTreeMap<Load, Traces>,
+}
+
+impl Behavior {
+    /// Derives the flows and the crash points from the `baseline` of `recording`. Add the points of
+    /// the [concurrent loads](Self::concurrent_loads) before you plan.
+    pub fn new(
+        manifest: &Arc<Manifest>,
+        recording: &Recording,
+        baseline: Baseline,
+    ) -> Result<Self, JudgeError> {
+        let request = &recording.request;
+        let mut behavior = Self {
+            manifest: Arc::clone(manifest),
+            request: request.clone(),
+            routine: Arc::clone(&recording.first.routine),
+            baseline,
+            flows: Vec::new(),
+            equivalent_kinds: Vec::new(),
+            traces: BTreeMap::new(),
+        };
+        let mut flows = behavior.find_flows();
+        flows
+            .retain(|flow| request.selects_kind(flow.kind.as_ref(), Some(&behavior.jobs_of(flow))));
+        let is_found = |name: &&String| {
+            flows.iter().any(|flow| {
+                flow.kind.as_ref() == Some(name) || behavior.jobs_of(flow).contains(name)
+            })
+        };
+        if let Some(name) = request.job_names.iter().find(|name| !is_found(name)) {
+            let kinds = manifest.messages.kinds.keys();
+            return Err(JudgeError::unknown_job(name.clone(), kinds));
+        }
+        behavior.flows = flows;
+        behavior.equivalent_kinds = merge_kinds(manifest, &mut behavior.flows);
+        for (load, workload) in &behavior.baseline.workloads {
+            if behavior.flows.iter().any(|flow| flow.kind == load.kind) {
+                let first_message = behavior.trace_first_message(workload);
+                let traces = Traces {
+                    all_messages: first_message.clone(),
+                    first_message,
+                    has_files: workload.writes_files(),
+                };
+                behavior.traces.insert(load.clone(), traces);
+            }
+        }
+        Ok(behavior)
+    }
+
+    /// Returns the loads with several messages. These make other calls if they arrive at once, so each
+    /// takes two more fault-free runs.
+    pub fn concurrent_loads(&self) -> Vec<Load> {
+        self.traces
+            .keys()
+            .filter(|load| load.messages > 1)
+            .cloned()
+            .collect()
+    }
+
+    /// Adds the crash points of the two runs of a concurrent `load`.
+    pub fn add_concurrent_runs(&mut self, load: &Load, traces: Vec<Trace>) {
+        // A point that only one run has depends on timing, so a test could not rely on reaching it.
+        let common = traces
+            .into_iter()
+            .reduce(|one, other| one.intersect(&other));
+        if let Some((traces, common)) = self.traces.get_mut(load).zip(common) {
+            traces.all_messages = common;
+        }
+    }
+
+    /// Returns the crash points that `load` is planned from. A race has those of its first message.
+    pub(crate) fn traces_of(&self, load: &Load) -> &Traces {
+        let own = self.traces.get(load);
+        own.unwrap_or_else(|| self.first_traces(load.kind.as_ref()))
+    }
+
+    /// Returns the crash points of the smallest workload of `kind`.
+    fn first_traces(&self, kind: Option<&String>) -> &Traces {
+        let first = self
+            .traces
+            .iter()
+            .find(|(load, _)| load.kind.as_ref() == kind);
+        first.expect("each kind has a workload").1
+    }
+
+    pub(crate) fn scope(&self) -> Scope<'_> {
+        Scope {
+            manifest: &self.manifest,
+            request: &self.request,
+            routine: &self.routine,
+        }
+    }
+
+    /// Chooses the tests, and records what they leave uncovered.
+    pub fn plan(&self, file_access: &FileAccess) -> Result<TestPlan, JudgeError> {
+        let Self {
+            baseline,
+            flows,
+            request,
+            ..
+        } = self;
+        let manifest = &*self.manifest;
+        let scope = self.scope();
+        let coverages = flows.iter().map(|flow| {
+            trace_coverage(scope, self.first_traces(flow.kind.as_ref()), |dependency| {
+                baseline.has_keys_in(dependency)
+            })
+        });
+        let mut coverage = coverages
+            .reduce(combine)
+            .expect("there is a kind of message");
+        coverage.jobs = self.job_coverage();
+        coverage.equivalent_kinds.clone_from(&self.equivalent_kinds);
+        baseline.record_comparison(manifest, &mut coverage);
+        let uncompared = uncompared::find(manifest, flows, &coverage);
+        coverage.gaps.extend(uncompared);
+        coverage.add_file_access(file_access);
+        if baseline.has_unawaited_job {
+            coverage.gaps.push(Gap::NotAwaited);
+        }
+        if are_workers_idle(manifest, flows) {
+            coverage.gaps.push(Gap::NoWork);
+        }
+        let mut plan = TestPlan::new(scope, &self.traces, flows.clone(), coverage);
+        plan.add_startup_races(scope, &baseline.startup);
+        // The planners of the other faults give their own reasons.
+        plan.explain_untested(&request.fault_kinds, |_| Gap::NoConflict);
+        if request.takes_shortcuts() && !request.each_call {
+            selection::reduce(&mut plan);
+            plan.explain_untested(&request.fault_kinds, Gap::LeftOut);
+        }
+        if plan.tests.is_empty() {
+            return Err(JudgeError::NoPoints(plan.coverage.gaps));
+        }
+        if let Some(id) = &request.point {
+            // The ID of a pair of faults has the form `FIRST-SECOND`. A pair is planned from the
+            // outcome of its first fault, so that fault is tested alone first.
+            let first = id.split('-').next().unwrap_or_default();
+            let test = select(std::mem::take(&mut plan.tests), first);
+            plan.tests = vec![test.ok_or_else(|| JudgeError::UnknownPoint(id.clone()))?];
+        }
+        Ok(plan)
+    }
+
+    /// Returns the pairs of faults that can follow the `outcomes` of single faults, in the order in
+    /// which to test them.
+    pub fn pairs_after(&self, outcomes: &[Outcome]) -> Vec<TestCase> {
+        let pairs = outcomes.iter().flat_map(Outcome::pairs).collect();
+        let pairs = order_pairs(pairs, self.request.seed);
+        match &self.request.point {
+            Some(id) => Vec::from_iter(select(pairs, id)),
+            None => pairs,
+        }
+    }
+
+    /// Returns the job types that `flow` runs.
+    fn jobs_of<'a>(&'a self, flow: &'a Flow) -> Vec<&'a String> {
+        let mut jobs: Vec<_> = flow.jobs().collect();
+        // A sample knows its job even if the preset does not. A request may no longer lead to one, though.
+        if jobs.is_empty() && flow.calls.iter().any(|call| call.kind.is_delivery()) {
+            jobs.extend(job_of(&self.manifest, flow.kind.as_ref()));
+        }
+        jobs
+    }
+
+    fn job_coverage(&self) -> JobCoverage {
+        let mut coverage = self.baseline.jobs.clone();
+        for flow in &self.flows {
+            for job in self.jobs_of(flow) {
+                coverage
+                    .explored
+                    .entry(job.clone())
+                    .or_default()
+                    .insert(flow.kind.clone());
+            }
+        }
+        coverage.is_selection = !self.request.job_names.is_empty();
+        coverage
+    }
+
+    pub fn flow_of(&self, kind: Option<&String>) -> &Flow {
+        let flow = self.flows.iter().find(|flow| flow.kind.as_ref() == kind);
+        flow.expect("each kind that is tested has a flow")
+    }
+
+    fn trace_first_message(&self, workload: &Workload) -> Trace {
+        let routine = &*self.routine;
+        let generated = &self.baseline.generated_names;
+        let submit = self
+            .manifest
+            .messages
+            .submit_of(workload.load.kind.as_deref());
+        // A command can go on for a long time after it has got its reply.
+        let server = submit
+            .role()
+            .filter(|_| !matches!(submit, Submit::Command(_)));
+        let trace = |index: usize| {
+            let run = &workload.runs[index];
+            let mut trace = Trace::new(&run.calls, routine, generated, Span::ONE_MESSAGE);
+            if let Some((server, accepted)) = server.zip(run.accepted) {
+                trace.mark_request(server, &run.calls, accepted);
+            }
+            trace
+        };
+        // A test can rely only on the points that both fault-free runs have reached.
+        trace(0).intersect(&trace(1))
+    }
+
+    /// Returns the flow of each kind of message, which is the same in all workloads of that kind.
+    fn find_flows(&self) -> Vec<Flow> {
+        let manifest = &*self.manifest;
+        let baseline = &self.baseline;
+        let flows = kinds(manifest).into_iter().filter_map(|kind| {
+            let workload = baseline
+                .workloads
+                .values()
+                .find(|workload| workload.load.kind == kind)?;
+            let trace = self.trace_first_message(workload);
+            let calls = &workload.runs[0].calls;
+            Some(Flow::new(
+                manifest,
+                kind,
+                &trace,
+                calls,
+                &baseline.libraries,
+            ))
+        });
+        flows.collect()
+    }
+}

@@ -1,0 +1,30 @@
+//! Compares the durable state after a fault with the state of the fault-free runs.
+//!
+//! ```text
+//! stores ─▶ State ─▶ without bookkeeping ─▶ Expected (fault-free runs) ─▶ differences
+//!           item      filter                 expected, pattern            difference
+//! ```
+//!
+//! Nothing here knows which message a record belongs to. Every record is compared unless a control
+//! run or the manifest gives a reason to leave it out.
+
+mod difference;
+mod expected;
+mod files;
+mod filter;
+mod item;
+mod pattern;
+
+pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
+pub(crate) use self::difference::{describe_all, ignore_hint, looks_like_bookkeeping};
+pub use self::expected::Comparison;
+pub(crate) use self::expected::Expected;
+pub(crate) use self::files::FileBookkeeping;
+pub(crate) use self::filter::{Filter, covers};
+pub use self::item::State;
+
+/// The name of the store with the requests that the system has refused in a race.
+pub const REPLIES: &str = "(replies)";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,524 @@
+//! Breaks the results of tests down into *damage*: one kind of harm to one part of the state.
+//!
+//! The calls at which a fault causes the damage are not part of its identity, because their names
+//! change with ordinary edits.
+//!
+//! Consecutive tests with the same damage form a `Window`. An `Extent` sums up the windows of one
+//! kind of damage under one kind of fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+use std::sync::LazyLock;
+
+use regex::Regex;
+use rehearsal_core::redact::redactor;
+use serde::Deserialize;
+
+use crate::compare::{Difference, Direction, REPLIES};
+use crate::judge::classify::mark_of;
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::{Flow, FlowCall, short_name};
+use crate::model::mark::Mark;
+use crate::model::outcome::{FollowUp, Outcome, ReasonId};
+use crate::model::point::TestCase;
+
+/// Matches the name or the key of a message.
+static MESSAGE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\b(key-of-)?M\d+\b").expect("the regex is valid"));
+
+/// One kind of damage to one part of the state.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DamageKey {
+    /// The process at whose calls the fault is injected, or the dependency that is restarted.
+    pub process: String,
+    /// The kind of message, if the manifest has several.
+    pub action: Option<String>,
+    pub state: Damaged,
+    /// The kind of damage, or [`Mark::Inconclusive`] if the tests could not tell.
+    pub kind: Mark,
+}
+
+/// The thing that shows damage. Accepted files and scenarios name it as `Display` does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(from = "String")]
+pub enum Damaged {
+    /// A rule, or unfinished work. It is written as its ID in parentheses.
+    Reason(ReasonId),
+    /// The address of the reply that a client got in a race.
+    Reply(String),
+    /// The address of durable state, in the syntax of `explore.ignore`.
+    State(String),
+}
+
+impl Damaged {
+    /// Returns the address, if durable state is damaged.
+    pub fn address(&self) -> Option<&str> {
+        match self {
+            Self::State(address) => Some(address),
+            Self::Reason(_) | Self::Reply(_) => None,
+        }
+    }
+}
+
+impl From<String> for Damaged {
+    fn from(text: String) -> Self {
+        let id = text
+            .strip_prefix('(')
+            .and_then(|rest| rest.strip_suffix(')'));
+        match id.and_then(ReasonId::parse) {
+            Some(id) => Self::Reason(id),
+            None if text.starts_with(REPLIES) => Self::Reply(text),
+            None => Self::State(text),
+        }
+    }
+}
+
+impl fmt::Display for Damaged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Reason(id) => write!(f, "({})", id.as_str()),
+            Self::Reply(address) | Self::State(address) => f.write_str(address),
+        }
+    }
+}
+
+/// Consecutive tests in which one kind of fault causes the same damage.
+#[derive(Clone, Debug)]
+pub(crate) struct Window<'a> {
+    pub(crate) key: DamageKey,
+    pub(crate) trigger: Trigger,
+    /// The tests, in plan order. There is at least one.
+    pub(crate) tests: Vec<&'a Outcome>,
+    /// See [`Extent::amount`].
+    pub(crate) amount: u32,
+    /// The [positions](Flow::position) of the faults, if the first is in the flow.
+    pub(crate) positions: Option<RangeInclusive<usize>>,
+}
+
+/// The faults of a test, without the calls at which they are injected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Trigger {
+    pub(crate) fault: FaultKind,
+    /// The second fault of a pair.
+    pub(crate) then: Option<FaultKind>,
+    pub(crate) every: bool,
+}
+
+/// The size of some damage under one [`Trigger`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Extent {
+    /// The largest number of records, or of repeats of a change to a number, in one test.
+    pub(crate) amount: u32,
+    /// The number of separate runs of consecutive crash points at which the fault causes the damage.
+    pub(crate) windows: u32,
+    /// The names of the calls that open and close the windows of a kill.
+    #[serde(default)]
+    pub(crate) bounds: BTreeSet<String>,
+    /// The names of the durable calls inside those windows. Several calls can have the same name.
+    #[serde(default)]
+    pub(crate) inside: Vec<String>,
+}
+
+/// Returns the windows of `flow`'s kind of message in `outcomes`, which are in plan order.
+pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a>> {
+    let mut windows: Vec<Window<'a>> = Vec::new();
+    // A series is the tests with the same faults, process and variant. For each series, this has
+    // the windows that its next test can extend, as indexes into `windows`.
+    let mut open: BTreeMap<_, BTreeMap<DamageKey, usize>> = BTreeMap::new();
+    // A test without a verdict says nothing about its crash point, so it does not end a window.
+    let outcomes = outcomes
+        .iter()
+        .filter(|outcome| outcome.test.kind == flow.kind);
+    for outcome in outcomes.filter(|outcome| !matches!(outcome.mark, Mark::Unreached | Mark::Error))
+    {
+        let trigger = Trigger::of(&outcome.test);
+        let damage = damage(outcome);
+        let open = open
+            .entry((
+                trigger,
+                outcome.test.site.owner(),
+                &outcome.test.against,
+                outcome.test.races_its_repeat(),
+                outcome.test.awaits_acknowledgment,
+            ))
+            .or_default();
+        // Close the windows whose damage this test does not show. An inconclusive test closes none.
+        // Pairs are tested in random order, so they have no neighbors and form one window.
+        if outcome.mark != Mark::Inconclusive && trigger.then.is_none() {
+            // The same damage has another cause if it hits the next message, or if the job never ends.
+            let circumstances = |outcome: &Outcome| {
+                (
+                    outcome.follow_up == Some(FollowUp::Failed),
+                    outcome.mark == Mark::Stuck,
+                )
+            };
+            open.retain(|key, at| {
+                damage.contains_key(key)
+                    && circumstances(windows[*at].example()) == circumstances(outcome)
+            });
+        }
+        let position = flow
+            .position(&outcome.test)
+            .filter(|_| trigger.then.is_none());
+        // Add the test to the open window of each of its kinds of damage, or start a new one.
+        for (key, amount) in damage {
+            let index = *open.entry(key.clone()).or_insert_with(|| {
+                windows.push(Window {
+                    key,
+                    trigger,
+                    tests: Vec::new(),
+                    amount: 1,
+                    positions: position.map(|position| position..=position),
+                });
+                windows.len() - 1
+            });
+            let window = &mut windows[index];
+            window.tests.push(outcome);
+            if let (Some(range), Some(position)) = (&mut window.positions, position) {
+                *range = *range.start()..=position.max(*range.end());
+            }
+            // If the fault hits every attempt, the amount depends on how fast the system retries.
+            if !outcome.test.is_persistent() {
+                window.amount = window.amount.max(amount);
+            }
+        }
+    }
+    windows
+}
+
+/// Returns how much of each kind of damage each kind of fault causes.
+pub(crate) fn extents(
+    flows: &[Flow],
+    outcomes: &[Outcome],
+) -> BTreeMap<DamageKey, BTreeMap<Trigger, Extent>> {
+    let mut all: BTreeMap<DamageKey, BTreeMap<Trigger, Extent>> = BTreeMap::new();
+    let windows = flows.iter().flat_map(|flow| {
+        windows(flow, outcomes)
+            .into_iter()
+            .map(move |window| (flow, window))
+    });
+    for (flow, window) in windows {
+        let faults = all.entry(window.key.clone()).or_default();
+        let extent = faults.entry(window.trigger).or_default();
+        extent.amount = extent.amount.max(window.amount);
+        extent.windows += 1;
+        // Only a kill stops exactly at its call. After an error, the window of a job that is
+        // retried as a whole ends with its last call, whichever that is.
+        let is_exact = window.trigger.fault == FaultKind::Kill
+            && window.example().test.messages == 1
+            && window.key.kind != Mark::Inconclusive;
+        if let Some(positions) = window.positions.as_ref()
+            && is_exact
+        {
+            let name = |effect: &FlowCall| short_name(&effect.call.masked());
+            let effects = flow.effects(&window.key.process);
+            let inside = &effects[*positions.start()..*positions.end()];
+            extent.inside.extend(inside.iter().copied().map(name));
+            extent
+                .bounds
+                .extend(window.bounds(flow).into_iter().flatten().map(name));
+        }
+    }
+    all
+}
+
+/// Returns the damage in one test, each kind with its amount. It is empty if the test passed or had
+/// a harness error.
+pub fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
+    let mut all = BTreeMap::new();
+    if !outcome.mark.is_failure() && outcome.mark != Mark::Inconclusive {
+        return all;
+    }
+    let reasons = outcome.reasons.iter().filter_map(|reason| {
+        let kind = match reason.id {
+            // These only explain the other reasons and the differences.
+            ReasonId::TimeLimit
+            | ReasonId::FollowUpFailed
+            | ReasonId::FaultIncomplete
+            | ReasonId::Deadlock
+            | ReasonId::Evicted
+            | ReasonId::UniqueViolation => {
+                return None;
+            }
+            ReasonId::NotReached if outcome.mark.is_failure() => return None,
+            ReasonId::Rule(_) => Mark::WrongState,
+            _ => Mark::Stuck,
+        };
+        Some((DamageKey::new(outcome, Damaged::Reason(reason.id), kind), 1))
+    });
+    let differences = outcome.differences.iter();
+    for (key, amount) in differences
+        .flat_map(|difference| damage_in(outcome, difference))
+        .chain(reasons)
+    {
+        *all.entry(key).or_default() += amount;
+    }
+    all
+}
+
+fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)> {
+    // An address can contain a secret, and the accepted findings are committed.
+    let at = |address: &str| Damaged::from(redactor().stable(address).into_owned());
+    if difference.changes.is_empty() {
+        return vec![(
+            DamageKey::new(outcome, at(&difference.address), mark_of(difference)),
+            1,
+        )];
+    }
+    // Each column counts by itself, so that a known wrong status cannot hide a wrong balance.
+    let changes = difference.changes.iter().map(|change| {
+        let path = change.path.split('[').next().unwrap_or_default();
+        let kind = match change.direction {
+            Direction::TooLittle => Mark::Lost,
+            Direction::TooMuch => Mark::Duplicated,
+            Direction::Unknown => Mark::WrongState,
+        };
+        // In a race, chance decides which message's member of a shared record is damaged.
+        let path = MESSAGE.replace_all(path, "*");
+        let state = format!("{}.{path}", difference.address);
+        (DamageKey::new(outcome, at(&state), kind), change.amount)
+    });
+    changes.collect()
+}
+
+impl<'a> Window<'a> {
+    /// Returns the first test.
+    pub(crate) fn example(&self) -> &'a Outcome {
+        self.tests[0]
+    }
+
+    /// Returns the differences of the example that are this damage.
+    pub(crate) fn differences(&self) -> impl Iterator<Item = &'a Difference> {
+        self.example().differences.iter().filter(|difference| {
+            let damage = damage_in(self.example(), difference);
+            damage.iter().any(|(key, _)| *key == self.key)
+        })
+    }
+
+    pub(crate) fn difference(&self) -> Option<&'a Difference> {
+        self.differences().next()
+    }
+
+    /// Returns the last durable call before the window, and the first one after it.
+    pub(crate) fn bounds<'f>(&self, flow: &'f Flow) -> [Option<&'f FlowCall>; 2] {
+        let effects = flow.effects(&self.key.process);
+        let positions = self.positions.as_ref();
+        let indexes = [
+            positions.and_then(|range| range.start().checked_sub(1)),
+            positions.map(|range| *range.end()),
+        ];
+        indexes.map(|index| effects.get(index?).copied())
+    }
+}
+
+impl DamageKey {
+    fn new(outcome: &Outcome, state: Damaged, kind: Mark) -> Self {
+        Self {
+            process: outcome.test.site.owner().to_owned(),
+            action: outcome.test.kind.clone(),
+            state,
+            kind: if outcome.mark.is_failure() {
+                kind
+            } else {
+                Mark::Inconclusive
+            },
+        }
+    }
+}
+
+impl fmt::Display for DamageKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} `{}` in `{}`", self.kind, self.state, self.process)?;
+        self.action
+            .iter()
+            .try_for_each(|action| write!(f, " ({action})"))
+    }
+}
+
+impl Trigger {
+    const EVERY: &str = " every time";
+    const THEN: &str = " then ";
+
+    pub(crate) fn of(test: &TestCase) -> Self {
+        Self {
+            fault: test.fault,
+            then: test.then.as_ref().map(|second| second.fault),
+            every: test.every,
+        }
+    }
+}
+
+impl fmt::Display for Trigger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.fault)?;
+        if let Some(then) = self.then {
+            write!(f, "{}{then}", Self::THEN)?;
+        }
+        f.write_str(if self.every { Self::EVERY } else { "" })
+    }
+}
+
+impl TryFrom<String> for Trigger {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let once = text.strip_suffix(Self::EVERY);
+        let faults = once.unwrap_or(&text);
+        let (fault, then) = match faults.split_once(Self::THEN) {
+            Some((first, second)) => (first, Some(FaultKind::from_str(second)?)),
+            None => (faults, None),
+        };
+        Ok(Self {
+            fault: fault.parse()?,
+            then,
+            every: once.is_some(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::DifferenceKind::{Changed, Duplicate, Missing};
+    use crate::compare::{Change, Expectation};
+    use crate::for_tests::outcome;
+    use crate::model::fault_kind::FaultKind::{Kill, Rejected, Unavailable};
+    use crate::model::outcome::MarkReason;
+
+    /// Lists each kind of damage with its amount and number of windows under each fault.
+    fn describe(outcomes: &[Outcome]) -> Vec<String> {
+        let describe = |(key, faults): (DamageKey, BTreeMap<Trigger, Extent>)| {
+            let faults = faults.iter();
+            let faults = faults
+                .map(|(fault, extent)| format!("{fault} {}/{}", extent.amount, extent.windows));
+            format!(
+                "{} {}: {}",
+                key.kind,
+                key.state,
+                faults.collect::<Vec<_>>().join(", ")
+            )
+        };
+        extents(&[Flow::default()], outcomes)
+            .into_iter()
+            .map(describe)
+            .collect()
+    }
+
+    #[test]
+    fn each_damaged_address_counts_by_itself() {
+        let outcomes = [
+            outcome(Kill, "a", &[]),
+            outcome(Kill, "b", &[(Duplicate, "mail")]),
+            outcome(Rejected, "b", &[(Missing, "mail")]),
+            outcome(
+                Kill,
+                "c",
+                &[
+                    (Duplicate, "mail"),
+                    (Duplicate, "mail"),
+                    (Duplicate, "charges"),
+                ],
+            ),
+        ];
+        let expected = [
+            "duplicated charges: kill 1/1",
+            "lost mail: rejected 1/1",
+            "duplicated mail: kill 2/1",
+        ];
+        assert_eq!(describe(&outcomes), expected);
+    }
+
+    #[test]
+    fn only_a_test_with_a_verdict_separates_two_windows() {
+        let failed = || outcome(Kill, "a", &[(Duplicate, "mail")]);
+        let count = |mark| {
+            let between = Outcome {
+                mark,
+                ..outcome(Kill, "b", &[])
+            };
+            windows(&Flow::default(), &[failed(), between, failed()]).len()
+        };
+        let marks = [
+            Mark::Survived,
+            Mark::Unreached,
+            Mark::Inconclusive,
+            Mark::Error,
+        ];
+        assert_eq!(marks.map(count), [2, 1, 1, 1]);
+    }
+
+    #[test]
+    fn each_changed_column_counts_by_itself() {
+        let change = |path: &str, direction, amount| Change {
+            path: path.to_owned(),
+            expected: Expectation::Absent,
+            actual: None,
+            seconds_from_now: None,
+            direction,
+            amount,
+        };
+        let mut changed = outcome(Kill, "a", &[(Changed, "accounts")]);
+        changed.differences[0].changes = vec![
+            change("balance", Direction::TooMuch, 2),
+            change("tags[0]", Direction::Unknown, 1),
+        ];
+        let expected = [
+            "duplicated accounts.balance: kill 2/1",
+            "wrong state accounts.tags: kill 1/1",
+        ];
+        assert_eq!(describe(&[changed]), expected);
+    }
+
+    #[test]
+    fn failure_without_a_difference_is_damage() {
+        let mut stuck = outcome(Kill, "a", &[]);
+        stuck.mark = Mark::Stuck;
+        stuck.reasons = vec![MarkReason::new(ReasonId::CannotStart, "")];
+        assert_eq!(describe(&[stuck]), ["stuck (cannot-start): kill 1/1"]);
+    }
+
+    #[test]
+    fn inconclusive_difference_is_not_damage_and_retries_have_no_amount() {
+        let twice = outcome(
+            Unavailable,
+            "a",
+            &[(Duplicate, "mail"), (Duplicate, "mail")],
+        );
+        let waiting = Outcome {
+            mark: Mark::Inconclusive,
+            ..outcome(Kill, "a", &[(Missing, "mail")])
+        };
+        let expected = [
+            "inconclusive mail: kill 1/1",
+            "duplicated mail: unavailable 1/1",
+        ];
+        assert_eq!(describe(&[twice, waiting]), expected);
+    }
+
+    #[test]
+    fn trigger_survives_its_text() {
+        for text in ["kill", "lost-reply every time", "kill then rejected"] {
+            assert_eq!(
+                Trigger::try_from(text.to_owned()).unwrap().to_string(),
+                text
+            );
+        }
+        assert!(Trigger::try_from("kill then nothing".to_owned()).is_err());
+    }
+
+    #[test]
+    fn an_accepted_file_names_what_is_damaged() {
+        for (text, damaged) in [
+            ("(no-timeout)", Damaged::Reason(ReasonId::NoTimeout)),
+            ("(replies)/*", Damaged::Reply("(replies)/*".to_owned())),
+            ("(odd table)", Damaged::State("(odd table)".to_owned())),
+        ] {
+            assert_eq!(Damaged::from(text.to_owned()), damaged);
+            assert_eq!(damaged.to_string(), text);
+        }
+    }
+}

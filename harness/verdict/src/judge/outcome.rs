@@ -1,0 +1,142 @@
+//! Turns the attempts at a test into its outcome.
+
+use std::time::Duration;
+
+use crate::behavior::Behavior;
+use crate::judge::confirm::weigh;
+use crate::judge::retry::{must_be_reached, substitution_note};
+use crate::judge::test::{Judge, Judgment, Need, available};
+use crate::model::error::JudgeError;
+use crate::model::fault_kind::FaultKind;
+use crate::model::mark::Mark;
+use crate::model::outcome::{MarkReason, Outcome, ReasonId};
+use crate::model::point::{CrashPoint, Phase, Site, TestCase};
+use crate::model::trace::Trace;
+use crate::plan::{second_faults, second_faults_of_race};
+use crate::recording::test::{Attempt, RecordedTest};
+
+/// Returns the outcome of `recorded`, whose test the plan has as `test`.
+pub(crate) fn of_test(
+    behavior: &Behavior,
+    test: &TestCase,
+    recorded: &RecordedTest,
+) -> Result<Outcome, Need> {
+    let outcome = match &recorded.confirmation {
+        None => of_attempt(behavior, test, &recorded.first)?,
+        Some(careful) => {
+            let careful = of_attempt(behavior, test, careful)?;
+            // The first attempt matters only if the careful one could not tell.
+            if careful.mark == Mark::Inconclusive {
+                weigh(&of_attempt(behavior, test, &recorded.first)?, careful)
+            } else {
+                careful
+            }
+        }
+    };
+    Ok(Outcome {
+        duration: recorded.duration,
+        ..outcome
+    })
+}
+
+fn of_attempt(behavior: &Behavior, test: &TestCase, attempt: &Attempt) -> Result<Outcome, Need> {
+    let attempted = attempted(test, attempt.substitute.as_ref());
+    let judge = match available(Judge::new(behavior, &attempted))? {
+        Ok(judge) => judge,
+        Err(error) => return Ok(without_controls(test, &error)),
+    };
+    Ok(match &attempt.run {
+        Ok(run) => of_judgment(behavior, test, attempt, judge.judge(run)?),
+        Err(error) => Outcome::error(test, error),
+    })
+}
+
+/// Returns `test` with its fault at the `substitute`, if there is one.
+pub fn attempted(test: &TestCase, substitute: Option<&CrashPoint>) -> TestCase {
+    TestCase {
+        site: substitute
+            .cloned()
+            .map_or_else(|| test.site.clone(), Site::Call),
+        ..test.clone()
+    }
+}
+
+/// Returns the outcome of `test`, if the run of `attempt` has got `result`.
+pub fn of_judgment(
+    behavior: &Behavior,
+    test: &TestCase,
+    attempt: &Attempt,
+    result: Judgment,
+) -> Outcome {
+    let mark = result.assessment.mark();
+    let has_passed = mark == Mark::Survived;
+    let is_missed =
+        mark == Mark::Unreached && !result.is_reached && must_be_reached(test, &behavior.routine);
+    let mut notes = result.notes;
+    let substitute = attempt.substitute.as_ref();
+    notes.extend(substitute.and_then(|point| substitution_note(test, point)));
+    let failed_run = attempt.run.as_ref().ok().filter(|_| !has_passed);
+    Outcome {
+        test: test.clone(),
+        mark: if is_missed { Mark::Inconclusive } else { mark },
+        reasons: result.assessment.reasons().to_vec(),
+        differences: result.comparison.differences,
+        notes,
+        follow_up: result.follow_up,
+        recovery: result.recovery.filter(|_| has_passed),
+        attempts: attempt.number,
+        duration: Duration::ZERO,
+        history: Some(result.history),
+        excerpt: failed_run
+            .map(|run| run.excerpt.clone())
+            .unwrap_or_default(),
+        is_cut_short: result.is_cut_short,
+        awaited_sweeper: result.awaited_sweeper,
+        sequence: result.sequence,
+        second_faults: if has_passed {
+            next_faults(behavior, test, &result.trace)
+        } else {
+            Vec::new()
+        },
+    }
+}
+
+/// Returns the faults that can follow that of `test` in the `recovery`, if pairs were requested.
+fn next_faults(behavior: &Behavior, test: &TestCase, recovery: &Trace) -> Vec<(bool, TestCase)> {
+    let has_pairs = behavior.request.pairs.is_some()
+        && test.then.is_none()
+        && !test.races_its_repeat()
+        && !test.fault.dooms_job()
+        && test
+            .site
+            .crash_point()
+            .is_some_and(|point| point.phase == Phase::Work);
+    if !has_pairs {
+        Vec::new()
+    } else if test.fault == FaultKind::Race {
+        let other = test.against.as_ref().or(test.kind.as_ref());
+        let flows = [test.kind.as_ref(), other].map(|kind| behavior.flow_of(kind));
+        second_faults_of_race(behavior.scope(), test, recovery, flows)
+    } else {
+        second_faults(
+            behavior.scope(),
+            test,
+            recovery,
+            behavior.traces_of(&test.load()),
+        )
+    }
+}
+
+/// Returns the outcome of a race test whose serial runs ended with `error`.
+pub fn without_controls(test: &TestCase, error: &JudgeError) -> Outcome {
+    let outcome = Outcome::error(test, error);
+    if error.is_harness_error() {
+        return outcome;
+    }
+    let reason = format!("a control run with a second message did not pass: {error}");
+    Outcome {
+        mark: Mark::Inconclusive,
+        reasons: vec![MarkReason::new(ReasonId::NotReached, reason)],
+        ..outcome
+    }
+}

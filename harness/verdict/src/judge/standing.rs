@@ -1,0 +1,245 @@
+//! Decides which differences of a settled state count.
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::text::short_list;
+
+use crate::behavior::workload::Workload;
+use crate::compare::{Comparison, Difference, Direction, Expected, State};
+use crate::judge::classify::{drop_repeats, keep_only_duplicates};
+use crate::judge::doomed::Doomed;
+use crate::judge::retry_traces::RetryTraces;
+use crate::model::flow::FlowCall;
+use crate::plan::race::keep_overwrites;
+use crate::recording::control::Unavailable;
+use crate::recording::test::{Settled, Wait};
+use crate::timing::finish::WaitEnd;
+use crate::timing::horizon::{
+    Age, discount, has_new_differences, has_same_differences, is_irreparable,
+};
+
+/// How a settled state compares with the fault-free runs, as far as they are known.
+pub struct Standing<'a> {
+    pub(crate) workload: &'a Workload,
+    pub(crate) settled: &'a Settled,
+    pub(crate) allowances: Allowances<'a>,
+    /// The state after two whole submissions, if that is correct too.
+    twice: Option<&'a Expected>,
+    /// Whether the test is a race in which no call fails and no process dies.
+    only_holds_calls: bool,
+    comparison: OnceCell<Comparison>,
+}
+
+/// The differences that do not count, given what a test has done so far.
+pub(crate) struct Allowances<'a> {
+    /// The reason why missing work is acceptable.
+    pub(crate) excuse: Option<String>,
+    /// The requests that may be repeated, each once.
+    pub(crate) repeats: Vec<&'a FlowCall>,
+    /// What the job has done, if the fault keeps it from succeeding.
+    pub(crate) doomed: Option<Doomed>,
+    /// Whether the test is a race whose held call stands for a job that still waits in its queue.
+    /// Only the columns that `held_write` has overwritten then count as differences.
+    pub(crate) is_queued_hold: bool,
+    /// The held call, if it has changed anything.
+    pub(crate) held_write: Option<NormalizedCall>,
+    pub(crate) traces: Option<RetryTraces<'a>>,
+}
+
+impl Allowances<'_> {
+    /// Removes the allowed differences from `comparison`. Returns the traces of a retry among them.
+    /// Those are allowed for a doomed job only if it has recorded its failure.
+    pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
+        drop_repeats(comparison, &self.repeats);
+        let is_handled = self
+            .doomed
+            .as_ref()
+            .is_none_or(|job| job.excuse(comparison));
+        if self.excuse.is_some() {
+            keep_only_duplicates(comparison);
+        }
+        if self.is_queued_hold {
+            keep_overwrites(&mut comparison.differences, self.held_write.as_ref());
+        }
+        self.traces
+            .as_ref()
+            .filter(|_| is_handled)
+            .map(|traces| traces.take_from(comparison))
+            .unwrap_or_default()
+    }
+}
+
+impl<'a> Standing<'a> {
+    pub(super) fn new(
+        workload: &'a Workload,
+        settled: &'a Settled,
+        allowances: Allowances<'a>,
+        only_holds_calls: bool,
+    ) -> Self {
+        Self {
+            workload,
+            settled,
+            allowances,
+            twice: None,
+            only_holds_calls,
+            comparison: OnceCell::new(),
+        }
+    }
+
+    pub fn compare(&self) -> &Comparison {
+        self.comparison
+            .get_or_init(|| self.compare_after(&self.settled.state, &self.settled.waits))
+    }
+
+    /// Also accepts the state of two whole submissions.
+    pub(super) fn accept(&mut self, twice: &'a Expected) {
+        self.twice = Some(twice);
+        self.comparison.take();
+    }
+
+    /// Applies the further controls that could explain the differences.
+    pub(super) fn explain(&mut self) -> Result<(), Unavailable> {
+        if let Some(age) = self.unexplained_age() {
+            self.workload.learn_drift(age)?;
+            self.comparison.take();
+        }
+        if self.workload.could_explain(self.compare()) {
+            self.workload.refine()?;
+            self.comparison.take();
+        }
+        Ok(())
+    }
+
+    /// Returns whether the work is unfinished, and time up to the horizon could still repair that.
+    pub fn awaits_recovery(&self) -> bool {
+        (self.settled.unfinished.is_some() || self.workload.has_late_work())
+            && !self.is_finished()
+            && !self.is_beyond_repair()
+    }
+
+    /// Returns whether the job has met a permanent error.
+    pub fn is_refused(&self) -> bool {
+        matches!(self.allowances.doomed, Some(Doomed::PermanentError { .. }))
+    }
+
+    /// Returns whether the state is correct, or further controls could show that it is.
+    pub fn may_pass(&self) -> bool {
+        let comparison = self.compare();
+        self.settled.is_idle()
+            && (comparison.differences.is_empty() || self.workload.could_explain(comparison))
+    }
+
+    /// Compares the `state` that followed `waits`, without the differences that waiting alone has
+    /// caused. Each wait is judged against the comparison at its start, which is computed in the
+    /// same way from the earlier waits.
+    fn compare_after(&self, state: &State, waits: &[Wait]) -> Comparison {
+        let mut comparison = self.compare_as_is(state);
+        if let Some((wait, earlier)) = waits.split_last() {
+            let before = self.compare_after(&wait.before, earlier);
+            discount(
+                &mut comparison,
+                before,
+                wait.was_idle,
+                self.age().and_then(|age| self.workload.drift(age)),
+            );
+            // A lock that outlasts the horizon is no sign of a recovery.
+            comparison.expiry.take_if(|_| wait.end == WaitEnd::Elapsed);
+        }
+        comparison
+    }
+
+    pub(crate) fn age(&self) -> Option<Age> {
+        self.settled.waits.iter().map(|wait| wait.age).max()
+    }
+
+    /// Returns the age that a control run needs to explain the differences, if any.
+    pub(crate) fn unexplained_age(&self) -> Option<Age> {
+        let before = self.compare_as_is(&self.settled.waits.first()?.before);
+        self.age()
+            .filter(|_| has_new_differences(self.compare(), &before))
+    }
+
+    /// Compares `state` and applies the allowances, but ignores the waits. A state that equals
+    /// `twice` is correct too.
+    fn compare_as_is(&self, state: &State) -> Comparison {
+        let mut comparison = self.workload.compare(state);
+        if let Some(twice) = self.twice.map(|expected| expected.compare(state))
+            && twice.differences.is_empty()
+        {
+            return twice;
+        }
+        comparison.expiry.take_if(|_| self.only_holds_calls);
+        self.allowances.apply(&mut comparison);
+        comparison
+    }
+
+    /// Returns whether the differences, or whether work is pending, have changed since any leap.
+    pub(crate) fn is_changed_by_leap(&self) -> bool {
+        self.settled.waits.iter().enumerate().any(|(index, wait)| {
+            wait.before_leap.as_ref().is_some_and(|(before, was_idle)| {
+                let before = self.compare_after(before, &self.settled.waits[..=index]);
+                *was_idle != self.settled.is_idle()
+                    || !has_same_differences(&before, self.compare())
+            })
+        })
+    }
+
+    /// Returns whether more waiting is pointless, because work was done twice. It is not pointless
+    /// if work is also missing and the workload has late work, which would then be mistaken for
+    /// lost.
+    pub fn is_beyond_repair(&self) -> bool {
+        let comparison = self.compare();
+        let is_incomplete = comparison
+            .differences
+            .iter()
+            .any(|difference| difference.direction() == Direction::TooLittle);
+        is_irreparable(comparison) && !(is_incomplete && self.workload.has_late_work())
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.settled.is_idle() && self.compare().differences.is_empty()
+    }
+
+    /// Describes the differences that do not fail the test.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let list = |differences: &[Difference]| {
+            let addresses: BTreeSet<&String> = differences
+                .iter()
+                .map(|difference| &difference.address)
+                .collect();
+            (!addresses.is_empty()).then(|| short_list(addresses))
+        };
+        let mut all = self.workload.compare(&self.settled.state);
+        // `apply` below drops the repeats too, so this uses a copy. Each is allowed only once.
+        let has_repeat = drop_repeats(&mut all.clone(), &self.allowances.repeats);
+        let litter = &self.compare().litter;
+        let notes = [
+            (!litter.is_empty()).then(|| format!("temporary files are left: {}", short_list(litter))),
+            list(&self.compare().notes).map(|keys| format!("keys that expire differ: {keys}")),
+            self.allowances.excuse.as_ref().map(|excuse| format!("{excuse}, so only duplicates were checked")),
+            has_repeat.then(|| "a request was repeated, which `delivery: at-least-once` allows".to_owned()),
+            list(&self.allowances.apply(&mut all)).map(|traces| format!("the work was done, and only the error path also wrote to {traces}")),
+            self.allowances.is_queued_hold.then(|| "for a job that waits in its queue, only overwritten columns and unfinished work were checked".to_owned()),
+        ];
+        notes.into_iter().flatten().collect()
+    }
+
+    /// Says why the system may not be finished.
+    pub fn doubt(&self) -> String {
+        let comparison = self.workload.compare(&self.settled.state);
+        match (
+            self.settled.pending().first(),
+            comparison
+                .differences
+                .iter()
+                .chain(&comparison.notes)
+                .next(),
+        ) {
+            (Some(reason), _) => reason.to_string(),
+            (None, Some(difference)) => format!("`{}` differs", difference.address),
+            (None, None) => "a delayed job or a periodic task may still act".to_owned(),
+        }
+    }
+}

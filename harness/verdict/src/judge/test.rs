@@ -1,0 +1,792 @@
+//! Judges one test from what its deployment has shown.
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::duration::describe;
+use rehearsal_core::evidence::{AnsweredCall, Conflict, Moment, Reason};
+use rehearsal_core::text::short_list;
+use rehearsal_manifest::Manifest;
+
+use crate::behavior::Behavior;
+use crate::behavior::workload::Workload;
+use crate::compare::{Comparison, Difference, DifferenceKind, State};
+use crate::judge::classify::{Assessment, Observation};
+use crate::judge::confirm::Shortcut;
+use crate::judge::doomed::{Doomed, Writes, excuse_missing_terminal_state};
+use crate::judge::retry_traces::RetryTraces;
+use crate::judge::standing::{Allowances, Standing};
+use crate::model::error::JudgeError;
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::{Event, Flow, FlowCall};
+use crate::model::mark::Mark;
+use crate::model::outcome::{FollowUp, ReasonId};
+use crate::model::point::{Load, Phase, TestCase};
+use crate::model::trace::{Span, Trace};
+use crate::plan::race::is_queued_hold;
+use crate::recording::control::{Control, Unavailable};
+use crate::recording::test::{Circumstances, Observed, Settled, TestRun};
+use crate::timing::finish::{WaitEnd, is_only_delayed, is_unusual_work};
+use crate::timing::horizon::{Age, drop_unawaited_work};
+
+/// What the judge needs before it can decide. The caller records that, and asks again.
+#[derive(Debug)]
+pub enum Need {
+    Controls(Vec<Control>),
+    /// The test has ended before the system got this much time, or before its follow-up message. If
+    /// its deployment cannot go on, set [`TestRun::is_out_of_time`].
+    Time(Age),
+}
+
+/// Separates a control that has failed, which is a result, from one that has not run.
+pub(super) fn available<T>(result: Result<T, Unavailable>) -> Result<Result<T, JudgeError>, Need> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(Unavailable::Failed(error)) => Ok(Err(error)),
+        Err(Unavailable::Missing(controls)) => Err(Need::Controls(controls)),
+    }
+}
+
+/// The result of one run of a test.
+#[derive(Default)]
+pub struct Judgment {
+    pub assessment: Assessment,
+    pub(crate) comparison: Comparison,
+    /// Facts that limit what a pass means, but do not fail the test.
+    pub(crate) notes: Vec<String>,
+    /// The crash points after the first fault, or of the whole workload if there is no fault.
+    pub(crate) trace: Trace,
+    pub(crate) sequence: Vec<Event>,
+    pub(crate) history: PathBuf,
+    /// Whether every fault was triggered.
+    pub(crate) is_reached: bool,
+    pub(crate) follow_up: Option<FollowUp>,
+    /// The time from the first fault to the end of the work.
+    pub(crate) recovery: Option<Duration>,
+    pub shortcut: Shortcut,
+    pub(crate) is_cut_short: bool,
+    /// See the same field of `Outcome`.
+    pub(crate) awaited_sweeper: bool,
+}
+
+impl Judgment {
+    /// Records that the control runs for the follow-up message ended with `error`.
+    fn skip_follow_up(&mut self, error: &JudgeError) {
+        self.follow_up = Some(FollowUp::Skipped);
+        let text = format!(
+            "no follow-up message was submitted, because a control run with more messages did not \
+             pass: {error}"
+        );
+        if error.is_harness_error() {
+            self.assessment
+                .add(Mark::Error, ReasonId::RehearsalFailed, text);
+        } else {
+            self.notes.push(text);
+        }
+    }
+
+    /// Returns the crash points of a fault-free run that has submitted `load` at once.
+    ///
+    /// # Errors
+    /// If the run did not pass.
+    pub fn into_trace(self, load: &Load) -> Result<Trace, JudgeError> {
+        if self.assessment.mark() == Mark::Survived {
+            return Ok(self.trace);
+        }
+        let mut reasons = vec![format!("{} messages were submitted at once", load.messages)];
+        reasons.extend(self.assessment.describe());
+        reasons.extend(self.comparison.differences.iter().map(ToString::to_string));
+        Err(JudgeError::FailsWithoutFaults {
+            mark: self.assessment.mark(),
+            reasons,
+            history: self.history,
+        })
+    }
+}
+
+/// What a test has done so far.
+#[derive(Clone, Copy)]
+pub struct Course<'a> {
+    /// When the workload began.
+    pub submitted: Moment,
+    /// All calls, in the order of their replies.
+    pub calls: &'a [AnsweredCall],
+    /// See [`Doomed::PermanentError`].
+    pub state_at_error: Option<&'a State>,
+}
+
+/// The states of a test that has ended.
+struct Standings<'a> {
+    recovered: Standing<'a>,
+    follow_up: Option<Standing<'a>>,
+}
+
+impl<'a> Standings<'a> {
+    /// Returns the state after the follow-up message, unless the recovery was already wrong.
+    fn after_follow_up(&self) -> Option<&Standing<'a>> {
+        let is_recovered = |_: &_| self.recovered.compare().differences.is_empty();
+        self.follow_up.as_ref().filter(is_recovered)
+    }
+
+    /// Returns the state that decides the result.
+    fn decisive(&self) -> &Standing<'a> {
+        self.after_follow_up().unwrap_or(&self.recovered)
+    }
+
+    fn shortcut(&self, observed: &Observed) -> Shortcut {
+        if self.recovered.is_changed_by_leap() || self.decisive().is_changed_by_leap() {
+            Shortcut::Decisive
+        } else if observed.has_hurried {
+            Shortcut::Hurried
+        } else {
+            Shortcut::None
+        }
+    }
+
+    /// Applies the further controls that could explain the differences.
+    fn explain(&mut self) -> Result<(), Unavailable> {
+        self.recovered.explain()?;
+        // The state after the follow-up message counts only once the recovery is explained.
+        match &mut self.follow_up {
+            Some(standing) if self.recovered.compare().differences.is_empty() => standing.explain(),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The rules for one test, or for a run without faults that submits all its messages at once.
+#[derive(Clone, Copy)]
+pub struct Judge<'a> {
+    behavior: &'a Behavior,
+    pub flow: &'a Flow,
+    pub workload: &'a Workload,
+    pub test: Option<&'a TestCase>,
+}
+
+impl<'a> Judge<'a> {
+    /// Creates the judge of `test`. A race may need control runs of its own.
+    pub fn new(behavior: &'a Behavior, test: &'a TestCase) -> Result<Self, Unavailable> {
+        Ok(Self {
+            behavior,
+            flow: behavior.flow_of(test.kind.as_ref()),
+            workload: behavior.baseline.workload(&test.load())?,
+            test: Some(test),
+        })
+    }
+
+    /// Creates the judge of a run without faults for one of the [`Behavior::concurrent_loads`].
+    pub fn without_faults(behavior: &'a Behavior, load: &Load) -> Self {
+        Self {
+            behavior,
+            flow: behavior.flow_of(load.kind.as_ref()),
+            workload: &behavior.baseline.workloads[load],
+            test: None,
+        }
+    }
+
+    /// Returns the judge of the same test at an equivalent point.
+    #[must_use]
+    pub fn with_test(self, test: &'a TestCase) -> Self {
+        Self {
+            test: Some(test),
+            ..self
+        }
+    }
+
+    fn manifest(&self) -> &'a Manifest {
+        &self.behavior.manifest
+    }
+
+    /// Returns the result of `run`, or what it takes to tell.
+    pub fn judge(&self, run: &TestRun) -> Result<Judgment, Need> {
+        let with_follow_up = self
+            .needs_follow_up(run.forces_follow_up)
+            .then(|| available(self.workload.with_follow_up()))
+            .transpose()?;
+        let mut result = Judgment {
+            notes: run.incidents.network_warnings.clone(),
+            history: self.behavior.request.directory.join(&run.history),
+            is_reached: true,
+            ..Judgment::default()
+        };
+        match &run.observed {
+            Ok(observed) => {
+                let follow_up = with_follow_up.clone().and_then(Result::ok);
+                self.judge_observed(run, observed, follow_up, &mut result)?;
+            }
+            Err(abort) => result.assessment.add_abort(abort, self.test),
+        }
+        let mut check = run.check.clone();
+        if self.test.is_some_and(|test| test.fault.dooms_job()) {
+            excuse_missing_terminal_state(&mut check.violations, self.manifest().terminal.len());
+        }
+        result.assessment.add_check(&check, self.test.is_some());
+        result
+            .assessment
+            .add_refused_writes(&run.file_access, &self.workload.runs[0].file_access);
+        if let Some(Err(error)) = &with_follow_up
+            && result.assessment.is_empty()
+        {
+            result.skip_follow_up(error);
+        }
+        if result.assessment.mark() == Mark::Survived {
+            result.sequence.clear();
+        }
+        Ok(result)
+    }
+
+    /// Adds the states and the calls of a test that has run to its end.
+    fn judge_observed(
+        &self,
+        run: &TestRun,
+        observed: &Observed,
+        with_follow_up: Option<&Workload>,
+        result: &mut Judgment,
+    ) -> Result<(), Need> {
+        let mut standings = self.standings(observed, &run.calls, with_follow_up);
+        self.allow_two_submissions(observed, &mut standings, result)?;
+        if let Err(error) = available(standings.explain())? {
+            let text = format!("cannot check the differences with more control runs: {error}");
+            result
+                .assessment
+                .add(Mark::Error, ReasonId::RehearsalFailed, text);
+        }
+        let lacks_follow_up = with_follow_up.is_some() && observed.follow_up.is_none();
+        if let Some(age) = self.missing_time(observed, standings.decisive(), lacks_follow_up)
+            && !run.is_out_of_time
+        {
+            return Err(Need::Time(age));
+        }
+        let fault_time = observed.hits.iter().flatten().next().map(|hit| hit.at);
+        let span = Span {
+            phase: fault_time.map_or(Phase::Work, |_| Phase::Recovery),
+            since: fault_time.or(Some(observed.submitted)),
+            messages: self.workload.load.messages,
+        };
+        // Second faults are planned from the trace, so it must leave out the follow-up's calls.
+        let follow_up = standings.follow_up.as_ref();
+        let followed_up = follow_up.and_then(|standing| standing.settled.circumstances.followed_up);
+        let is_tested = |call: &AnsweredCall| followed_up.is_none_or(|at| call.answered < at);
+        let calls = &run.calls[..run.calls.partition_point(is_tested)];
+        let routine = &*self.behavior.routine;
+        let generated = &self.behavior.baseline.generated_names;
+        result.trace = Trace::new(calls, routine, generated, span);
+        self.assess(observed, &standings, result);
+        result.notes.extend(self.late_kill(observed, calls));
+        note_incidents(run, observed.began(), self.workload.load.is_race, result);
+        let work = &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
+        let is_race = self.test.is_some_and(|test| test.fault == FaultKind::Race);
+        result.sequence =
+            self.flow
+                .sequence(self.manifest(), routine, work, &observed.hits, is_race);
+        Ok(())
+    }
+
+    fn standings<'s>(
+        &'s self,
+        observed: &'s Observed,
+        calls: &[AnsweredCall],
+        with_follow_up: Option<&'s Workload>,
+    ) -> Standings<'s> {
+        let course = Course {
+            submitted: observed.submitted,
+            calls,
+            state_at_error: observed.injected.state_at_error.as_ref(),
+        };
+        let follow_up = with_follow_up.zip(observed.follow_up.as_ref());
+        Standings {
+            recovered: self.standing(self.workload, &observed.recovered, course),
+            follow_up: follow_up
+                .map(|(workload, settled)| self.standing(workload, settled, course)),
+        }
+    }
+
+    /// Adds the state of a test that is about to end to `assessment`, and returns its differences.
+    /// Further controls may still explain them.
+    pub fn preview(
+        &self,
+        observed: &Observed,
+        calls: &[AnsweredCall],
+        with_follow_up: Option<&Workload>,
+        assessment: &mut Assessment,
+    ) -> Vec<Difference> {
+        let standings = self.standings(observed, calls, with_follow_up);
+        let standing = standings.decisive();
+        assessment.add_state(
+            standing.compare(),
+            standing.settled.unfinished.as_ref(),
+            self.manifest(),
+        );
+        standing.compare().differences.clone()
+    }
+
+    /// Returns the wait that a test has left out or cut short, because it had damage that no longer counts.
+    fn missing_time(
+        &self,
+        observed: &Observed,
+        standing: &Standing<'_>,
+        lacks_follow_up: bool,
+    ) -> Option<Age> {
+        let waits = &standing.settled.waits;
+        let has_waited = |age| {
+            waits
+                .iter()
+                .any(|wait| wait.age >= age && wait.end != WaitEnd::Activity)
+        };
+        if standing.awaits_recovery() && !has_waited(Age::Horizon) {
+            return Some(Age::Horizon);
+        }
+        let passes = standing.is_finished() && observed.hits.iter().all(Option::is_some);
+        let lacks_watch = self.may_cause_retry() && !has_waited(Age::Late);
+        (passes && (lacks_watch || lacks_follow_up)).then_some(Age::Late)
+    }
+
+    /// Accepts the state of two whole submissions if the client had to repeat one. Repeating it is
+    /// the client's choice, unless the manifest says that doing so is harmless.
+    fn allow_two_submissions<'s>(
+        &'s self,
+        observed: &Observed,
+        standings: &mut Standings<'s>,
+        result: &mut Judgment,
+    ) -> Result<(), Need> {
+        let load = &self.workload.load;
+        let recovered = &mut standings.recovered;
+        if observed.has_repeated_submission
+            && load.messages == 1
+            && !self.manifest().messages.submit_of(load.kind_of(1)).is_idempotent()
+            && !recovered.compare().differences.is_empty()
+            // A second submission cannot take a request back.
+            && !recovered.compare().has_request(DifferenceKind::Missing)
+            && let Ok(twice) = available(self.workload.submitted_twice())?
+        {
+            recovered.accept(twice);
+            if recovered.compare().differences.is_empty() {
+                let note = "the client repeated its submission, and both took effect; if that is \
+                    wrong, set `idempotent: true` under `submit`";
+                result.notes.push(note.to_owned());
+                // The follow-up message was compared with the result of one submission.
+                standings.follow_up = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a state with the fault-free runs of `workload`, which may include the follow-up message.
+    pub fn standing<'s>(
+        &'s self,
+        workload: &'s Workload,
+        settled: &'s Settled,
+        course: Course<'_>,
+    ) -> Standing<'s> {
+        let allowances = self.allowances(&settled.circumstances, course);
+        Standing::new(workload, settled, allowances, self.only_holds_calls())
+    }
+
+    /// Returns the differences of `state` that the system may still act on.
+    pub fn open_differences(
+        &self,
+        workload: &Workload,
+        state: &State,
+        circumstances: &Circumstances,
+        course: Course<'_>,
+    ) -> Comparison {
+        let mut comparison = workload.compare(state);
+        let traces = self
+            .allowances(circumstances, course)
+            .apply(&mut comparison);
+        // Such a record may also be a retry that is due much later.
+        comparison.differences.extend(traces);
+        if self.only_holds_calls() {
+            comparison.notes.clear();
+        }
+        comparison
+    }
+
+    /// Collects the facts that can excuse a difference from the fault-free runs, such as a repeat
+    /// that `delivery: at-least-once` allows.
+    fn allowances(&self, circumstances: &Circumstances, course: Course<'_>) -> Allowances<'a> {
+        let count = course
+            .calls
+            .partition_point(|call| call.answered <= circumstances.until);
+        let calls = &course.calls[..count];
+        let doomed = self.doomed(circumstances, Course { calls, ..course });
+        let hit = circumstances.hit.as_ref();
+        let held = hit.and_then(|hit| calls.iter().find(|answered| answered.call.id == hit.call));
+        let traces = (hit.is_some() && !self.only_holds_calls()).then(|| {
+            let work = &calls[calls.partition_point(|call| call.answered < course.submitted)..];
+            // A write that a process makes at each start is not part of an error path.
+            let work = work
+                .iter()
+                .filter(|call| !self.behavior.routine.is_startup_reply(call));
+            let work: Vec<AnsweredCall> = work.cloned().collect();
+            RetryTraces::new(
+                self.flow,
+                &work,
+                &self.workload.runs[0].calls,
+                doomed.is_some(),
+            )
+        });
+        let race = self
+            .test
+            .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
+        Allowances {
+            excuse: self.excuse(circumstances),
+            repeats: self.allowed_repeats(&circumstances.hit_counts),
+            doomed,
+            is_queued_hold: race.is_some_and(|(point, other)| {
+                is_queued_hold(self.flow, point, self.behavior.flow_of(Some(other)))
+            }),
+            held_write: held
+                .filter(|held| held.kind != ReplyKind::Empty)
+                .map(|held| (*held.call.normalized).clone()),
+            traces,
+        }
+    }
+
+    /// Returns the reason why the system was allowed to give up on a message.
+    fn excuse(&self, circumstances: &Circumstances) -> Option<String> {
+        let allowed = &self.manifest().explore.allowed;
+        let mut terminals = circumstances.terminals.iter();
+        if let Some((message, state)) = terminals.find(|(_, state)| allowed.contains(state)) {
+            return Some(format!("{message} ended as `{state}`"));
+        }
+        // A dead-letter queue is no excuse after a fault that a single retry would get past.
+        let queue = circumstances.dead_letters.as_ref();
+        let queue = queue.filter(|_| self.test.is_some_and(TestCase::is_persistent))?;
+        Some(format!(
+            "a message moved to the dead-letter queue `{queue}`"
+        ))
+    }
+
+    /// Returns the requests that `delivery: at-least-once` allows the system to repeat, once for
+    /// each time that a fault was triggered.
+    fn allowed_repeats(&self, hit_counts: &[usize]) -> Vec<&'a FlowCall> {
+        let parts = self
+            .test
+            .into_iter()
+            .flat_map(TestCase::parts)
+            .zip(hit_counts);
+        let repeats = parts.filter_map(|(part, hits)| {
+            let request = self.flow.repeatable_request(part)?;
+            let service = self.manifest().dependencies.get(&request.call.dependency)?;
+            service.is_at_least_once.then(|| vec![request; *hits])
+        });
+        repeats.flatten().collect()
+    }
+
+    /// Returns what the job has done so far, if the fault keeps it from succeeding.
+    fn doomed(&self, circumstances: &Circumstances, course: Course<'_>) -> Option<Doomed> {
+        let test = self.test.filter(|test| test.fault.dooms_job())?;
+        let is_work = |answered: &&AnsweredCall| !self.behavior.routine.is_idle_reply(answered);
+        let work = course.calls.iter().filter(is_work).filter(|answered| {
+            let began = answered.call.began;
+            began >= course.submitted && circumstances.followed_up.is_none_or(|end| began < end)
+        });
+        if test.fault == FaultKind::BadMessage {
+            return Some(Doomed::BadMessage {
+                made: Writes::among(work),
+                fault_free: Writes::among(self.workload.runs[0].calls.iter().filter(is_work)),
+            });
+        }
+        let error = circumstances.hit.as_ref()?;
+        let process_calls = work
+            .clone()
+            .filter(|answered| answered.call.incarnation == error.incarnation);
+        Some(Doomed::PermanentError {
+            at_error: self.all_differences(course.state_at_error),
+            before: Writes::of_job_before(&process_calls.collect::<Vec<_>>(), error.call),
+            after: Writes::among(work.filter(|answered| answered.call.id > error.call)),
+        })
+    }
+
+    /// Returns the differences of `state`, including those in keys that expire.
+    fn all_differences(&self, state: Option<&State>) -> Vec<Difference> {
+        let comparison = state
+            .map(|state| self.workload.compare(state))
+            .unwrap_or_default();
+        [comparison.differences, comparison.notes].concat()
+    }
+
+    /// Returns whether a process outlives the fault, so that it may be left unable to work
+    /// (`dead-thread`).
+    pub fn needs_follow_up(&self, is_forced: bool) -> bool {
+        // A race has a second message already.
+        let test = self.test.filter(|test| {
+            !test.every && test.fault != FaultKind::Race && !test.awaits_acknowledgment
+        });
+        test.is_some_and(|test| {
+            // A second copy of a sample works on the same rows, and so shows little.
+            is_forced
+                || !self.workload.load.is_sample()
+                    && test.parts().any(|part| !part.fault.stops_process())
+        })
+    }
+
+    /// Returns whether the test is a race in which no call fails and no process dies. No process
+    /// then has a reason to retry later, and a key that expires is not a lease on abandoned work.
+    pub fn only_holds_calls(&self) -> bool {
+        self.test
+            .is_some_and(|test| test.parts().all(|part| part.fault == FaultKind::Race))
+    }
+
+    /// Returns whether a retry may be due. Only a failed call or a dead process leads to one.
+    fn may_cause_retry(&self) -> bool {
+        self.test.is_some() && !self.only_holds_calls()
+    }
+
+    /// Returns how long a test that seems to have passed must run on, because a retry may still be due.
+    pub fn late_watch(&self, settled: &Settled) -> Option<Age> {
+        if !self.may_cause_retry() || !settled.is_idle() || settled.has_wait_end(WaitEnd::Elapsed) {
+            return None;
+        }
+        // A correct test that reached its time limit has shown signs of an unfinished job.
+        let is_suspect = settled.unfinished.is_some() && settled.waits.is_empty();
+        Some(if is_suspect || self.workload.has_late_work() {
+            Age::Horizon
+        } else {
+            Age::Late
+        })
+    }
+
+    /// Returns whether a change after a leap would also have come without it. A dead process renews no
+    /// lease, and a scheduled job comes due in any case.
+    pub fn expects_timer(&self, settled: &Settled) -> bool {
+        self.workload.has_late_work()
+            || self
+                .test
+                .is_some_and(|test| test.parts().all(|part| part.fault.stops_process()))
+            || !settled.is_idle() && settled.pending().iter().all(is_only_delayed)
+    }
+
+    /// Returns whether `reason` is work that a fault-free run does not leave behind.
+    pub fn is_work(&self, reason: &Reason) -> bool {
+        let leaves_delayed = self.workload.runs[0].leaves_delayed;
+        is_unusual_work(reason, leaves_delayed, &self.behavior.baseline.filter)
+    }
+
+    /// Removes the calls of `run` that no rule looks at. Most calls of a test are from its startup, or
+    /// are polls that find nothing.
+    pub fn compact(&self, run: &mut TestRun) {
+        let Ok(observed) = &run.observed else {
+            run.calls.clear();
+            return;
+        };
+        let is_hit = |id| observed.hits.iter().flatten().any(|hit| hit.call == id);
+        // The points of a second fault are numbered by the occurrences of their calls.
+        let counts_polls = self.test.is_none() || self.behavior.request.pairs.is_some();
+        let mut seen = HashSet::new();
+        run.calls.retain(|answered| {
+            let call = &answered.call;
+            let is_in_flow = || {
+                self.flow
+                    .calls
+                    .iter()
+                    .any(|own| own.call.covers(&call.normalized))
+            };
+            let is_repeated_poll = !counts_polls
+                && answered.answered >= observed.submitted
+                && answered.conflict.is_none()
+                && self.behavior.routine.is_idle_reply(answered)
+                && (answered.kind == ReplyKind::Empty || !is_in_flow())
+                && !seen.insert((
+                    call.incarnation.clone(),
+                    call.normalized.clone(),
+                    answered.kind,
+                ));
+            is_hit(call.id) || answered.answered >= observed.began() && !is_repeated_poll
+        });
+    }
+
+    /// Adds the reasons for the test's mark to `result`, with its notes and its comparison.
+    fn assess(&self, observed: &Observed, standings: &Standings<'_>, result: &mut Judgment) {
+        let standing = standings.decisive();
+        let settled = standing.settled;
+        let mut comparison = standing.compare().clone();
+        if !settled.is_idle() {
+            drop_unawaited_work(&mut comparison);
+        }
+        result.is_reached = observed.hits.iter().all(Option::is_some);
+        let observation = Observation {
+            comparison: &comparison,
+            unfinished: settled.unfinished.as_ref(),
+            follow_up: standings
+                .after_follow_up()
+                .filter(|standing| standing.is_finished() || !observed.was_right_at_first)
+                .map(|standing| standing.workload.load.messages),
+            rejection: observed.injected.rejection.as_ref(),
+            uncertain_submission: observed.uncertain_submission.as_deref(),
+            is_reached: result.is_reached,
+            shortfall: observed.injected.shortfall.as_deref(),
+        };
+        let manifest = self.manifest();
+        result.follow_up = result
+            .assessment
+            .add_observation(&observation, self.test, manifest);
+        let is_retrying_in_vain = standing.allowances.doomed.is_some() && !settled.is_idle();
+        if is_retrying_in_vain && result.assessment.mark() == Mark::Inconclusive {
+            let text = "this job can never succeed, and some libraries retry forever by default; \
+                give up on a permanent error, or limit the attempts";
+            result
+                .assessment
+                .add(Mark::Inconclusive, ReasonId::UnfinishedWork, text);
+        }
+        // The timeout is a second, unplanned fault, so the failure may not come from the tested
+        // one.
+        if observed.injected.has_timed_out && result.assessment.mark().is_failure() {
+            let text = "the process timed out while its call was held; lower `--jobs`, or increase \
+                the timeout of its client";
+            result
+                .assessment
+                .add(Mark::Inconclusive, ReasonId::FaultIncomplete, text);
+        }
+        if let Some(waited) = observed.injected.endless_wait.map(describe) {
+            let text = format!("the process still waited for the reply after {waited}");
+            result
+                .assessment
+                .add(Mark::Stuck, ReasonId::NoTimeout, text);
+        }
+        if observed.is_blocked {
+            result.assessment.add(
+                Mark::Stuck,
+                ReasonId::BlockedQueue,
+                "the next message never got as far as the refused call",
+            );
+        }
+        self.assess_time(observed, standing, result);
+        result.notes.extend(standing.notes());
+        result.notes.extend_from_slice(&observed.injected.notes);
+        result.shortcut = standings.shortcut(observed);
+        result.is_cut_short = settled.has_wait_end(WaitEnd::CutShort);
+        result.awaited_sweeper = settled.is_idle()
+            && !self.workload.has_late_work()
+            && settled
+                .waits
+                .iter()
+                .any(|wait| wait.age == Age::Horizon && wait.end == WaitEnd::Elapsed);
+        result.comparison = comparison;
+    }
+
+    /// Adds how long the recovery took, and what limits a result after skipped time.
+    fn assess_time(&self, observed: &Observed, standing: &Standing<'_>, result: &mut Judgment) {
+        let fault = observed.hits.iter().flatten().next();
+        // A job's own delay is not a recovery, and a leap makes that delay much longer.
+        let delay: Duration = self.workload.runs[0]
+            .late
+            .iter()
+            .map(|(_, late)| late.delay)
+            .sum();
+        let is_known = delay.is_zero() || !observed.has_hurried;
+        result.recovery = fault
+            .filter(|_| is_known)
+            .map(|hit| (observed.recovered_at - hit.at).saturating_sub(delay));
+        if let Some((time, limit)) = result.recovery.zip(self.manifest().limits.recovery)
+            && time > limit
+            && result.assessment.is_empty()
+        {
+            let time = describe(time);
+            let limit = describe(limit);
+            let text =
+                format!("the system recovered after {time}, but `limits.recovery` is {limit}");
+            result
+                .assessment
+                .add(Mark::Stuck, ReasonId::SlowRecovery, text);
+        }
+        let obstacle = observed.obstacle.iter();
+        result.notes.extend(
+            obstacle.map(|obstacle| format!("late work was not awaited, because {obstacle}")),
+        );
+        let drift = standing.age().and_then(|age| standing.workload.drift(age));
+        let addresses = drift
+            .map(|drift| short_list(drift.addresses()))
+            .filter(|list| !list.is_empty());
+        result.notes.extend(addresses.map(|list| {
+            format!("late changes were ignored, because time alone causes them too: {list}")
+        }));
+    }
+
+    /// Describes a kill that came after further work, because the process did not wait for a reply
+    /// at the crash point.
+    fn late_kill(&self, observed: &Observed, calls: &[AnsweredCall]) -> Option<String> {
+        let test = self.test.filter(|test| test.fault == FaultKind::Kill)?;
+        let point = test
+            .site
+            .crash_point()
+            .filter(|point| point.reply.is_some())?;
+        let hit = observed.hits.first()?.as_ref()?;
+        let mut own = calls
+            .iter()
+            .filter(|answered| answered.call.incarnation == hit.incarnation);
+        let target = own
+            .clone()
+            .rfind(|answered| point.call.covers(&answered.call.normalized));
+        let target = target.filter(|target| !target.is_awaited)?;
+        let routine = &self.behavior.routine;
+        let later = own.find(|answered| {
+            answered.call.id > target.call.id && answered.is_durable && routine.is_work(answered)
+        })?;
+        Some(format!(
+            "the kill came after \"{}\", because the process did not wait for a reply",
+            later.call.normalized
+        ))
+    }
+}
+
+/// Returns whether the server has rejected a call for `conflict` since the test `began`.
+///
+/// An earlier conflict cannot explain a failure. Two pg-boss workers, for example, can deadlock
+/// while they create their queues, and then carry on.
+fn has_conflict(calls: &[AnsweredCall], began: Moment, conflict: Conflict) -> bool {
+    calls
+        .iter()
+        .any(|call| call.answered >= began && call.conflict == Some(conflict))
+}
+
+/// Reports conflicts, and the exits that the harness did not cause. A system may recover from both.
+/// The test `began` with its first message or its fault.
+fn note_incidents(run: &TestRun, began: Moment, is_race: bool, result: &mut Judgment) {
+    let has = |conflict| has_conflict(&run.calls, began, conflict);
+    let deadlock = (
+        ReasonId::Deadlock,
+        "the database aborted a statement to end a deadlock",
+    );
+    let violation = (
+        ReasonId::UniqueViolation,
+        "a statement violated a unique constraint",
+    );
+    let conflicts = [
+        run.incidents
+            .eviction
+            .as_deref()
+            .map(|text| (ReasonId::Evicted, text)),
+        has(Conflict::Deadlock).then_some(deadlock),
+        // After other faults, a unique key is how a retry finds out that its work is done.
+        (is_race && has(Conflict::UniqueViolation)).then_some(violation),
+    ];
+    for (id, text) in conflicts.into_iter().flatten() {
+        match result.assessment.mark() {
+            mark if mark.is_failure() => result.assessment.add(mark, id, text),
+            _ => result.notes.push(text.to_owned()),
+        }
+    }
+    result.notes.extend(run.incidents.exits.iter().cloned());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::call;
+
+    #[test]
+    fn a_deadlock_before_the_test_is_not_its_conflict() {
+        let mut deadlocked = call("select create_queue()", 10);
+        deadlocked.conflict = Some(Conflict::Deadlock);
+        let before = deadlocked.call.began;
+        let after = call("insert orders", 20).call.began;
+        let calls = [deadlocked];
+        assert!(has_conflict(&calls, before, Conflict::Deadlock));
+        assert!(!has_conflict(&calls, before, Conflict::UniqueViolation));
+        assert!(!has_conflict(&calls, after, Conflict::Deadlock));
+    }
+}

@@ -1,0 +1,59 @@
+//! Decides what an exploration tests and what its results mean, from a [`Recording`] alone.
+//!
+//! This crate does no I/O and reads no clock, so a saved exploration gets the verdict that it got
+//! live. `rehearsal-explore` drives the deployments. It asks this crate what to run, and records what
+//! happens.
+//!
+//! ```text
+//! control runs ─▶ behavior ─▶ plan ─▶ one test per crash point and fault
+//!                    │                        │ recorded
+//!                    └─ expected state ─▶  judge ─▶ outcomes ─▶ findings ─▶ gate
+//! ```
+//!
+//! | Module | Result |
+//! |---|---|
+//! | [`recording`] | The evidence: the calls, faults, pending work and states of each run |
+//! | [`behavior`] | The calls and the final states of the system without faults |
+//! | [`plan`] | [`TestPlan`]: the tests, and what they do not cover |
+//! | [`judge`] | An [`Outcome`] for each test, or a request for more time or for a control run |
+//! | `report` | The [`Finding`]s, the [`Summary`] and the result of the [`gate`] |
+//!
+//! [`analyze`] calls them in that order. [`model`] has the values that they share, [`compare`]
+//! compares two states, and [`timing`] says how long to wait. The result of a test in one word,
+//! such as `lost`, is called its *mark*.
+
+#![allow(
+    clippy::redundant_closure_for_method_calls,
+    reason = "a path such as `Activity::latest` is not generic over the lifetime of `Activity`"
+)]
+
+mod analysis;
+pub mod behavior;
+pub mod compare;
+#[cfg(test)]
+mod for_tests;
+pub mod judge;
+pub mod model;
+pub mod plan;
+pub mod recording;
+mod report;
+pub mod timing;
+
+pub use analysis::{Analysis, Missing, analyze};
+pub use compare::{Change, Difference, DifferenceKind, Direction, Expectation};
+pub use judge::damage::{DamageKey, Damaged, damage};
+pub use model::coverage::{Coverage, Gap, Obstacle};
+pub use model::effects::{Effect, Effects};
+pub use model::error::JudgeError;
+pub use model::fault_kind::FaultKind;
+pub use model::jobs::{JobCoverage, SkippedSample};
+pub use model::mark::Mark;
+pub use model::outcome::{FollowUp, MarkReason, Outcome, ReasonId};
+pub use model::point::{BadField, CrashPoint, Phase, Site, TestCase, TestKey};
+pub use model::request::Request;
+pub use plan::TestPlan;
+pub use recording::Recording;
+pub use report::finding::{Finding, findings};
+pub use report::gate;
+pub use report::shape::Owner;
+pub use report::summary::{Effort, Rerun, Section, Summary};

@@ -1,0 +1,71 @@
+//! The kinds of message that an exploration submits. A kind is an entry of `messages.kinds`, or a sample.
+
+use rehearsal_manifest::Manifest;
+use rehearsal_manifest::sample::is_sample;
+
+use crate::model::flow::Flow;
+
+/// Returns the kinds of message to test. Returns `[None]` if there is only one and it is not a sample, so
+/// that no output names it.
+pub fn kinds(manifest: &Manifest) -> Vec<Option<String>> {
+    // A kind that crashes its process has no fault-free run.
+    let kinds = manifest
+        .messages
+        .kinds
+        .iter()
+        .filter(|(_, kind)| kind.kills.is_none());
+    let kinds: Vec<_> = kinds.map(|(name, _)| Some(name.clone())).collect();
+    let has_samples = kinds.iter().flatten().any(|kind| is_sample(kind));
+    if kinds.len() > 1 || has_samples {
+        kinds
+    } else {
+        vec![None]
+    }
+}
+
+/// Returns the job for which `kind` was saved, if it is a sample.
+pub fn job_of<'m>(manifest: &'m Manifest, kind: Option<&String>) -> Option<&'m String> {
+    manifest
+        .messages
+        .submit_of(Some(kind?))
+        .sample()?
+        .head
+        .job
+        .as_ref()
+}
+
+/// Returns whether two kinds can run in one rehearsal. A sample needs its own rows.
+pub(crate) fn can_share_rehearsal(one: Option<&String>, other: Option<&String>) -> bool {
+    let has_sample = one.into_iter().chain(other).any(|kind| is_sample(kind));
+    one == other || !has_sample
+}
+
+/// Removes the flows of the kinds that differ from an earlier kind only in their content, and cause
+/// the same calls. Returns their names.
+pub(crate) fn merge_kinds(manifest: &Manifest, flows: &mut Vec<Flow>) -> Vec<String> {
+    let may_merge = |flow: &Flow| {
+        let Some(name) = &flow.kind else {
+            return false;
+        };
+        let kind = &manifest.messages.kinds[name];
+        let only_sets_content = kind.submit.is_none() && kind.content.is_some();
+        // Without a job's name, equal calls could come from different jobs.
+        let is_named_sample = is_sample(name) && flow.jobs().next().is_some();
+        only_sets_content || is_named_sample
+    };
+    let mut kept: Vec<Flow> = Vec::new();
+    let mut merged = Vec::new();
+    for flow in flows.drain(..) {
+        if may_merge(&flow)
+            && kept
+                .iter()
+                .any(|earlier| may_merge(earlier) && earlier.calls == flow.calls)
+        {
+            merged.extend(flow.kind);
+        } else {
+            kept.push(flow);
+        }
+    }
+    *flows = kept;
+    merged
+}

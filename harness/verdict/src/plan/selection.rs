@@ -1,0 +1,407 @@
+//! Chooses the tests of a run that is not `--thorough`, and the order of all tests.
+//!
+//! | Call | Tested with |
+//! |---|---|
+//! | A write, a request or an enqueue | Every fault |
+//! | A read | One error for each actor and dependency |
+//! | A worker library's own call | The same, but for only one kind of message |
+//! | A call of a job that runs alike for several samples | The same, but for only one sample |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_manifest::sample::is_sample;
+
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::{CallKind, Flow, FlowCall};
+use crate::model::point::{CrashPoint, TestCase};
+use crate::plan::race::{is_read, is_write};
+use crate::plan::{TestPlan, priority};
+
+/// A fault in the second round of a loop already leaves a part of the work done.
+const MAX_SAMPLED_ROUNDS: u32 = 2;
+
+/// Removes the tests that rarely show anything that the others do not.
+pub(crate) fn reduce(plan: &mut TestPlan) {
+    let mut selection = Selection::default();
+    let all = std::mem::take(&mut plan.tests);
+    let mut is_kept: Vec<bool> = all
+        .iter()
+        .map(|test| {
+            !is_repeated_job(test, plan)
+                && !is_late_in_loop(test)
+                && selection.admit(test, plan.flow_of(test))
+        })
+        .collect();
+    // A fault that was asked for must be tried on each process, even on one that only reads.
+    let subject = |index: usize| (all[index].fault, all[index].site.owner());
+    let mut tried: BTreeSet<_> = (0..all.len())
+        .filter(|index| is_kept[*index])
+        .map(subject)
+        .collect();
+    let has_other_tests = !tried.is_empty();
+    for (index, is_kept) in is_kept.iter_mut().enumerate().rev() {
+        let test = &all[index];
+        let flow = plan.flow_of(test);
+        // A job that is acknowledged before it runs has no lease to lose.
+        if has_other_tests
+            && test.fault == FaultKind::Redelivered
+            && flow.target(test).is_some_and(|call| is_library(flow, call))
+        {
+            continue;
+        }
+
+        *is_kept |= tried.insert(subject(index));
+    }
+    for (test, is_kept) in all.into_iter().zip(is_kept) {
+        if is_kept {
+            plan.tests.push(test);
+        } else {
+            plan.coverage.left_out += 1;
+        }
+    }
+}
+
+/// Returns whether `test` only repeats an earlier round of a sample's loop. The number of rounds
+/// comes from the fixtures of a unit test, which the user has not chosen for this.
+fn is_late_in_loop(test: &TestCase) -> bool {
+    let round = test.points().map(|point| point.nth).min();
+    test.kind.as_deref().is_some_and(is_sample) && round > Some(MAX_SAMPLED_ROUNDS)
+}
+
+/// Returns whether an earlier sample makes the process of `test` run the same jobs with the same calls.
+/// Dozens of requests can end in one job that sends a mail.
+fn is_repeated_job(test: &TestCase, plan: &TestPlan) -> bool {
+    // A job races with its request too, and that differs for each sample.
+    let Some(point) = test
+        .site
+        .crash_point()
+        .filter(|_| test.fault != FaultKind::Race)
+    else {
+        return false;
+    };
+    let Some(own) = sampled_work(plan.flow_of(test), &point.process) else {
+        return false;
+    };
+    let mut earlier = plan.flows.iter().take_while(|flow| flow.kind != test.kind);
+    earlier.any(|flow| sampled_work(flow, &point.process).as_ref() == Some(&own))
+}
+
+/// Returns the calls of `process` if `flow` is that of a sample, and the process takes a job with a name.
+fn sampled_work<'f>(flow: &'f Flow, process: &'f RoleName) -> Option<Vec<&'f FlowCall>> {
+    flow.kind.as_deref().filter(|kind| is_sample(kind))?;
+    let calls: Vec<_> = flow.calls_of(process.as_str()).collect();
+    let has_named_job = calls
+        .iter()
+        .any(|call| call.kind.is_delivery() && call.job.is_some());
+    has_named_job.then_some(calls)
+}
+
+/// A request or job: its kind of message, its process, and the deliveries of that process so far.
+type Actor = (Option<String>, RoleName, usize);
+
+/// What the tests that were admitted so far cover.
+#[derive(Default)]
+struct Selection {
+    reads: BTreeSet<(FaultKind, Actor, DependencyName)>,
+    library_points: BTreeSet<(FaultKind, CrashPoint)>,
+}
+
+impl Selection {
+    /// Returns whether to keep `test`, and records what it covers. Of several tests that cover the
+    /// same reads or the same point of a library, only the first is kept.
+    fn admit(&mut self, test: &TestCase, flow: &Flow) -> bool {
+        let Some(point) = test.site.crash_point() else {
+            return true;
+        };
+        let calls = flow.up_to(point).unwrap_or_default();
+        let Some((target, earlier)) = calls.split_last() else {
+            return true;
+        };
+        // The calls at the test's own point, and at the points that were merged into it.
+        let covered: Vec<&FlowCall> = test
+            .points()
+            .filter_map(|point| flow.up_to(point)?.pop())
+            .collect();
+        let only_reads = !covered.iter().any(|call| has_effect(call));
+        let is_uncommitted = |call: &FlowCall| call.kind == CallKind::Read && is_write(call);
+        let is_between_writes =
+            is_uncommitted(target) && earlier.last().copied().is_some_and(is_uncommitted);
+        let is_useful = match test.fault {
+            // No proxy sees the state that these jobs share.
+            FaultKind::Race if test.in_one_process => true,
+            // An equal actor sees the same at the commit, and takes its locks in the same order.
+            FaultKind::Race | FaultKind::Redelivered
+                if is_between_writes && test.against.is_none() =>
+            {
+                false
+            }
+            // Two equal actors that have only read so far have not got in each other's way yet.
+            FaultKind::Race => {
+                let has_written = earlier.iter().any(|call| {
+                    // The order of such requests is not compared, and no other read sees them.
+                    let is_unseen = call.kind == CallKind::Request
+                        && call.call.dependency != target.call.dependency;
+                    has_effect(call) && !is_library(flow, call) && !is_unseen
+                });
+                return !only_reads || has_written || test.against.is_some();
+            }
+            // The client repeats a request that has done nothing yet. With files, a kill covers only
+            // one call, and the request may have written one before it.
+            FaultKind::Kill if earlier.is_empty() && flow.servers.contains(&point.process) => {
+                point.reply.is_some() || covered.iter().all(|call| std::ptr::eq(*call, *target))
+            }
+            // The library handles this like the error before the call, and its record is complete.
+            FaultKind::LostReply if is_library(flow, target) && !target.kind.is_delivery() => false,
+            // The caller sees an error either way, and nothing durable has changed.
+            FaultKind::LostReply | FaultKind::Unanswered => target.kind != CallKind::Read,
+            // At a library's call, the job has not begun or is over, and a kill repeats as much of it.
+            FaultKind::Redelivered => !only_reads && !is_library(flow, target),
+            FaultKind::Rejected | FaultKind::LostRequest | FaultKind::Unavailable if only_reads => {
+                let deliveries = earlier
+                    .iter()
+                    .filter(|call| call.kind.is_delivery())
+                    .count();
+                let actor = (test.kind.clone(), point.process.clone(), deliveries);
+                // A call such as `PING` or `begin` only prepares a connection.
+                is_read(target)
+                    && self
+                        .reads
+                        .insert((test.fault, actor, point.call.dependency.clone()))
+            }
+            _ => true,
+        };
+        let is_shared = covered.iter().all(|call| is_library(flow, call));
+        is_useful && (!is_shared || self.library_points.insert((test.fault, point.clone())))
+    }
+}
+
+/// A write inside a transaction counts, although it is not durable yet.
+fn has_effect(call: &FlowCall) -> bool {
+    call.kind != CallKind::Read || is_write(call)
+}
+
+/// Returns whether a worker library makes `call` in the same way for every job.
+fn is_library(flow: &Flow, call: &FlowCall) -> bool {
+    match call.kind {
+        CallKind::Enqueue => false,
+        // In a database, the same transaction can hold the job's own writes.
+        CallKind::Receive | CallKind::Take | CallKind::Acknowledge
+            if !flow.databases.contains(&call.call.dependency) =>
+        {
+            flow.libraries
+                .iter()
+                .any(|library| library.dependency == call.call.dependency)
+        }
+        _ => flow.is_library_call(call),
+    }
+}
+
+/// Puts the likeliest tests first, and lets the kinds of message take turns, so that each gets its
+/// share of a run that ends early. Each test comes with its index in the plan.
+pub fn order<'f>(tests: &mut Vec<(usize, TestCase)>, flow_of: impl Fn(&TestCase) -> &'f Flow) {
+    tests.sort_by_cached_key(|(_, test)| {
+        let flow = flow_of(test);
+        let target = flow.target(test);
+        let is_unlikely = target.is_none_or(|call| !has_effect(call) || is_library(flow, call));
+        // A client repeats a request that has failed, which repairs much of what a fault does to it.
+        let is_request = target.is_some_and(|call| flow.servers.contains(&call.process));
+        (is_unlikely, priority(test, flow), is_request)
+    });
+    let mut turns: BTreeMap<Option<String>, usize> = BTreeMap::new();
+    let mut rounds: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+    for (index, test) in tests.drain(..) {
+        let turn = turns.entry(test.kind.clone()).or_default();
+        *turn += 1;
+        rounds.entry(*turn).or_default().push((index, test));
+    }
+    tests.extend(rounds.into_values().flatten());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::{flow, nth, test};
+    use crate::model::flow::UsedLibrary;
+
+    /// Plans `fault` at each of `calls` for each of `kinds`.
+    fn plan(fault: FaultKind, calls: &str, kinds: &[&str]) -> TestPlan {
+        let mut plan = TestPlan::default();
+        for kind in kinds {
+            let kind = Some((*kind).to_owned());
+            let tests = calls.split(", ").map(|call| TestCase {
+                kind: kind.clone(),
+                ..test(fault, call)
+            });
+            plan.tests.extend(tests);
+            let library = UsedLibrary {
+                name: "Courier".to_owned(),
+                dependency: "queue".into(),
+                windows: Vec::new(),
+                bookkeeping: Vec::new(),
+            };
+            plan.flows.push(Flow {
+                kind,
+                libraries: vec![library],
+                ..flow(calls)
+            });
+        }
+        plan
+    }
+
+    fn kept(fault: FaultKind, calls: &str, kinds: &[&str]) -> String {
+        let mut plan = plan(fault, calls, kinds);
+        let planned = plan.tests.len();
+        reduce(&mut plan);
+        assert_eq!(plan.tests.len() + plan.coverage.left_out, planned);
+        let calls = plan
+            .tests
+            .iter()
+            .flat_map(TestCase::points)
+            .map(|point| point.call.to_string());
+        calls.collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn each_actor_gets_one_error_at_a_read() {
+        let calls = "select ?, select from a, select from b, update a, receive, select from c";
+        assert_eq!(
+            kept(FaultKind::Rejected, calls, &["pay"]),
+            "select from a, update a, receive, select from c"
+        );
+        assert_eq!(
+            kept(FaultKind::LostReply, calls, &["pay"]),
+            "update a, receive"
+        );
+    }
+
+    #[test]
+    fn a_library_is_tested_for_one_kind_and_an_enqueue_for_each() {
+        assert_eq!(
+            kept(
+                FaultKind::Kill,
+                "receive, update a, send, ack",
+                &["pay", "ship"]
+            ),
+            "receive, update a, send, ack, update a, send"
+        );
+    }
+
+    #[test]
+    fn a_read_is_held_only_after_a_write_that_another_read_could_see() {
+        let held = |calls| kept(FaultKind::Race, calls, &["pay"]);
+        assert_eq!(held("update a, select from b"), "update a, select from b");
+
+        let mut plan = plan(FaultKind::Race, "POST /a, select from b", &["pay"]);
+        plan.flows[0].calls[0].call.dependency = "payments".into();
+        plan.tests.remove(0);
+        let [read] = &plan.tests[..] else {
+            panic!("one test is left");
+        };
+        assert!(!Selection::default().admit(read, &plan.flows[0]));
+    }
+
+    #[test]
+    fn a_server_is_not_killed_before_its_request_has_done_anything() {
+        let plan = plan(FaultKind::Kill, "select from a, update a", &["pay"]);
+        let mut server = plan.flows[0].clone();
+        server.servers.insert("worker".into());
+        let single = &plan.tests[0];
+        let merged = TestCase {
+            equivalents: plan.tests[1].points().cloned().collect(),
+            ..single.clone()
+        };
+        assert!(!Selection::default().admit(&merged, &server));
+        assert!(Selection::default().admit(&merged, &plan.flows[0]));
+        // Kills are not merged across calls if the system writes files.
+        assert!(Selection::default().admit(single, &server));
+    }
+
+    #[test]
+    fn a_fault_keeps_at_least_one_test() {
+        assert_eq!(
+            kept(
+                FaultKind::LostReply,
+                "select from a, select from b",
+                &["pay"]
+            ),
+            "select from b"
+        );
+    }
+
+    #[test]
+    fn the_kinds_take_turns_and_start_with_their_own_writes() {
+        let plan = plan(
+            FaultKind::Kill,
+            "receive, update a, update b",
+            &["pay", "ship"],
+        );
+        let mut tests = plan.tests.iter().cloned().enumerate().collect();
+        order(&mut tests, |test| plan.flow_of(test));
+        let indexes: Vec<usize> = tests.iter().map(|(index, _)| *index).collect();
+        assert_eq!(indexes, [1, 4, 2, 5, 0, 3]);
+    }
+
+    #[test]
+    fn a_library_loses_only_the_reply_that_has_its_job() {
+        assert_eq!(
+            kept(
+                FaultKind::LostReply,
+                "receive, update a, send, ack",
+                &["pay"]
+            ),
+            "receive, update a, send"
+        );
+    }
+
+    #[test]
+    fn a_second_delivery_is_tested_only_inside_the_job() {
+        assert_eq!(
+            kept(FaultKind::Redelivered, "update a, ack", &["pay"]),
+            "update a"
+        );
+
+        let mut early_ack = plan(FaultKind::Kill, "ack, update a", &["pay"]);
+        let kills = early_ack.tests.clone();
+        early_ack.tests.push(TestCase {
+            fault: FaultKind::Redelivered,
+            ..kills[0].clone()
+        });
+        reduce(&mut early_ack);
+        assert_eq!(early_ack.tests.len(), kills.len());
+    }
+
+    #[test]
+    fn a_job_that_runs_alike_for_two_samples_is_tested_for_the_first() {
+        let is_repeated = |fault, kinds: [&str; 2], jobs: [&str; 2]| {
+            let mut plan = plan(fault, "receive, update a", &kinds);
+            for (flow, job) in plan.flows.iter_mut().zip(jobs) {
+                flow.calls[0].job = Some(job.to_owned());
+            }
+            assert!(!is_repeated_job(&plan.tests[1], &plan));
+            is_repeated_job(&plan.tests[3], &plan)
+        };
+        let samples = ["mail#1", "mail#request1"];
+        assert!(is_repeated(FaultKind::Kill, samples, ["mail", "mail"]));
+        assert!(!is_repeated(FaultKind::Race, samples, ["mail", "mail"]));
+        assert!(!is_repeated(FaultKind::Kill, samples, ["mail", "push"]));
+        assert!(!is_repeated(
+            FaultKind::Kill,
+            ["pay", "ship"],
+            ["mail", "mail"]
+        ));
+    }
+
+    #[test]
+    fn only_the_loop_of_a_sample_ends_after_two_rounds() {
+        let is_late = |kind: &str, round| {
+            is_late_in_loop(&TestCase {
+                kind: Some(kind.to_owned()),
+                ..nth(test(FaultKind::Kill, "insert a"), round)
+            })
+        };
+        assert!(is_late("report#1", 3));
+        assert!(!is_late("report#1", 2));
+        assert!(!is_late("report", 3));
+    }
+}

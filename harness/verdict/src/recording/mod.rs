@@ -1,0 +1,126 @@
+//! The evidence of one exploration, which is all that a verdict depends on.
+//!
+//! A recording has facts and no results. It does not have the plan, the expected states or the
+//! outcomes, so a change to any rule shows when it is judged again.
+
+pub mod control;
+pub mod test;
+
+use rehearsal_core::evidence::{FileAccess, interned};
+use rehearsal_manifest::{Manifest, SavedManifest};
+use serde::{Deserialize, Serialize};
+
+use self::control::{FirstControls, FurtherControls};
+use self::test::{RecordedTest, TestRun};
+use crate::model::flow::SourcedCall;
+use crate::model::point::{Load, TestCase};
+use crate::model::request::Request;
+
+/// The name of the file in a run's directory. It has the JSON of a [`Recording`], compressed with gzip.
+pub const FILE: &str = "recording.json.gz";
+/// The version of the format. Increase it if an older recording would be read wrongly.
+const VERSION: u32 = 1;
+
+/// Everything that the runs of one exploration have shown.
+#[derive(Serialize, Deserialize)]
+pub struct Recording {
+    version: u32,
+    pub manifest: SavedManifest,
+    pub request: Request,
+    pub first: FirstControls,
+    pub further: FurtherControls,
+    /// The fault-free runs in which several messages were submitted at once. Each load has two.
+    pub concurrent: Vec<(Load, TestRun)>,
+    pub tests: Vec<RecordedTest>,
+    /// The code that makes each call, for the kinds of message that have a finding.
+    pub sources: Vec<(Option<String>, Vec<SourcedCall>)>,
+    /// The writes of all runs that were refused, or that have changed real files.
+    pub file_access: FileAccess,
+    /// Whether every planned test is here. A run may have been interrupted, limited or resumed.
+    pub is_complete: bool,
+}
+
+/// A text that this version of the harness cannot read as a [`Recording`].
+#[derive(Debug, thiserror::Error)]
+pub enum FormatError {
+    #[error("it has version {0} of the format, and this program reads version {VERSION}")]
+    Version(u32),
+    #[error("it is damaged, or was written by another version of this program: {0}")]
+    Json(#[from] serde_json::Error),
+}
+
+impl Recording {
+    /// Begins the recording of an exploration whose first control runs are over.
+    pub fn new(manifest: &Manifest, request: &Request, first: FirstControls) -> Self {
+        Self {
+            version: VERSION,
+            manifest: manifest.saved().clone(),
+            request: request.clone(),
+            first,
+            further: FurtherControls::default(),
+            concurrent: Vec::new(),
+            tests: Vec::new(),
+            sources: Vec::new(),
+            file_access: FileAccess::default(),
+            is_complete: false,
+        }
+    }
+
+    /// Records that the deployments of `test` can give no more time. Returns whether that is new.
+    pub fn set_out_of_time(&mut self, test: &TestCase) -> bool {
+        let key = test.key();
+        let recorded = self
+            .tests
+            .iter_mut()
+            .filter(|recorded| recorded.test.key() == key);
+        let attempts = recorded.flat_map(|recorded| {
+            recorded
+                .confirmation
+                .iter_mut()
+                .chain([&mut recorded.first])
+        });
+        let mut is_new = false;
+        for run in attempts.flat_map(|attempt| &mut attempt.run) {
+            is_new |= !std::mem::replace(&mut run.is_out_of_time, true);
+        }
+        is_new
+    }
+
+    /// Returns the JSON. Its secrets are not masked yet.
+    pub fn to_json(&self) -> String {
+        interned::scope(|| serde_json::to_string(self)).expect("a recording is always serializable")
+    }
+
+    /// Reads the result of [`Self::to_json`].
+    ///
+    /// # Errors
+    /// If `json` is not a recording of this version.
+    pub fn from_json(json: &str) -> Result<Self, FormatError> {
+        #[derive(Deserialize)]
+        struct Head {
+            version: u32,
+        }
+        let recording = interned::scope(|| serde_json::from_str::<Self>(json));
+        let version = match &recording {
+            Ok(recording) => recording.version,
+            Err(_) => serde_json::from_str::<Head>(json)?.version,
+        };
+        if version != VERSION {
+            return Err(FormatError::Version(version));
+        }
+        Ok(recording?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_version_is_told_apart_from_damage() {
+        let error = |json| Recording::from_json(json).err().unwrap();
+        assert!(matches!(error(r#"{"version":0}"#), FormatError::Version(0)));
+        assert!(matches!(error(r#"{"version":1}"#), FormatError::Json(_)));
+        assert!(matches!(error("<html>"), FormatError::Json(_)));
+    }
+}
