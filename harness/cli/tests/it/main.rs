@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod analyze_histories;
+mod analyze_recordings;
 mod articles;
 mod check;
 mod check_manifest;
