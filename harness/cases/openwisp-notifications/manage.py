@@ -1,0 +1,4 @@
+import os
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "host.settings")
+from django.core.management import execute_from_command_line
+execute_from_command_line()
