@@ -15,12 +15,15 @@ mod score;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::{env, fs, io, panic, thread};
 
 use flate2::read::GzDecoder;
+use rehearsal_core::normalized::SqlDetail;
+use rehearsal_core::redact::printable;
 use rehearsal_run::accepted::{AcceptedFile as _, parse};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
-use rehearsal_verdict::{Analysis, Effort, Recording, Rerun, Summary, analyze};
+use rehearsal_verdict::{Analysis, Recording, Rerun, Section, Summary, analyze};
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cases");
 /// Every clone gets each version of each recording.
@@ -96,7 +99,14 @@ fn report(
         rerun: Rerun::Command(Vec::new()),
         gate: None,
     };
-    let mut text = summary.full_text(&Effort::default());
+    let mut text = String::new();
+    // Every finding is shown in full, but one statement of an ORM can fill a page.
+    for Section { heading, body, .. } in summary.sections(SqlDetail::Full) {
+        text += &SqlDetail::Short.format_text(&format!("{heading}\n{body}\n"));
+    }
+    text += &summary.tables(SqlDetail::Short);
+    let overview = summary.overview(0, Duration::ZERO, SqlDetail::Full);
+    text += &SqlDetail::Short.format_text(&overview);
     let _ = writeln!(text, "verdict: {}", summary.exit(shard));
     if let Some(accepted) = accepted {
         let gate = accepted.check(&run);
@@ -129,7 +139,7 @@ fn report(
         );
         *accepted = Some(parse(&file).unwrap());
     }
-    text
+    printable(&text)
 }
 
 fn assert_report(case: &Path) {
