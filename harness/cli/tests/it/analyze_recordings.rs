@@ -68,6 +68,19 @@ fn accepted_findings_pass_the_gate() {
 }
 
 #[test]
+fn one_shard_cannot_pass_the_gate() {
+    let project = Project::new("");
+    assert_eq!(project.analyze(&["--accept"]).0, 1);
+    let shard = Path::new(CASE).join("../acknowledges-first/recordings/shards.01.json.gz");
+    fs::copy(shard, project.recording()).unwrap();
+    fs::remove_file(project.manifest()).unwrap();
+    for option in ["--check", "--accept"] {
+        let (code, text) = project.analyze(&[option]);
+        assert_eq!(code, 2, "{text}");
+    }
+}
+
+#[test]
 fn bad_input_is_invalid() {
     let misspelled = Project::new("explore: { ignore: [acounts] }");
     let other_system = Project::new("");

@@ -10,12 +10,12 @@ use rehearsal_core::text::plural;
 use rehearsal_explore::read_recording;
 use rehearsal_gherkin::Evidence;
 use rehearsal_manifest::Manifest;
-use rehearsal_run::{Exit, command_line};
+use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::GatedRun;
 use rehearsal_verdict::{Missing, Recording, Rerun, Summary};
 
 use super::scope::ScopeArguments;
-use super::{Conclusion, check, print_findings, to_gate_error};
+use super::{Conclusion, accept_command, check, print_findings, to_gate_error};
 use crate::cli::options::{AcceptArguments, SystemArguments};
 use crate::cli::{CommandError, Console, ManifestArgument};
 
@@ -38,11 +38,16 @@ pub(in crate::cli) fn analyze(
         ))
     })?;
     let request = &recording.request;
-    if !request.job_names.is_empty() || request.point.is_some() {
-        gate.reject("a run with `--job` or `--point`")?;
+    if !request.job_names.is_empty() || request.point.is_some() || request.shard.is_some() {
+        gate.reject("a run with `--job`, `--point` or `--shard`")?;
     }
     let files = gate.open(manifest)?;
     let system = Arc::new(restore(&recording, manifest, console)?);
+    if let Some(Shard { number, of }) = request.shard {
+        console.print(&format!(
+            "this is shard {number}/{of}, so the verdict covers only its tests\n"
+        ));
+    }
     let analysis = rehearsal_verdict::analyze(&system, &recording)
         .map_err(|error| to_gate_error(&error.into(), sql, files.accepted.is_some()))?;
     let arguments = SystemArguments {
@@ -50,7 +55,8 @@ pub(in crate::cli) fn analyze(
         ..SystemArguments::default()
     };
     // A recording may have been copied without the rest of its run.
-    let options = ScopeArguments::read(&request.directory).map(|scope| scope.to_args());
+    let scope = ScopeArguments::read(&request.directory).ok();
+    let options = scope.as_ref().map(ScopeArguments::to_args);
     let run = GatedRun::new(&analysis.plan, &analysis.outcomes, request);
     let checked = check(&files, &run);
     let summary = Summary {
@@ -68,16 +74,20 @@ pub(in crate::cli) fn analyze(
     if let Some(text) = &missing {
         console.print(&sql.format_text(&format!("\n{text}\n")));
     }
-    let accept = [
-        vec![path.display().to_string()],
-        arguments.to_args(),
-        gate.to_accept_args(),
-    ];
+    let accept = [arguments.to_args(), gate.to_accept_args()].concat();
+    // Only complete results can be accepted.
+    let accept_command = match (&missing, &scope) {
+        (Some(_), Some(scope)) => accept_command(scope, &arguments, gate),
+        _ => command_line(
+            "analyze",
+            &[vec![path.display().to_string()], accept].concat(),
+        ),
+    };
     let conclusion = Conclusion {
         summary,
         run,
         shard: request.shard,
-        accept_command: command_line("analyze", &accept.concat()),
+        accept_command,
         evidence: Vec::from_iter(missing.map(|text| Evidence::new(Exit::Inconclusive, text))),
         duration: started.elapsed(),
     };
