@@ -133,7 +133,9 @@ impl Writes {
         let Some(first) = statements.first() else {
             return;
         };
-        if call.facts.calls_function() || statements.iter().any(|it| it.has_arithmetic) {
+        if call.facts.calls_function()
+            || statements.iter().any(|statement| statement.has_arithmetic)
+        {
             return;
         }
         for index in 0..row.changes.len() {

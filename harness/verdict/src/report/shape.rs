@@ -124,7 +124,7 @@ fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> 
         [] => vec![blamed.call.to_string()],
         statements => statements
             .iter()
-            .flat_map(|it| it.sources.iter().chain(&it.first_selected))
+            .flat_map(|facts| facts.sources.iter().chain(&facts.first_selected))
             .cloned()
             .collect(),
     };
