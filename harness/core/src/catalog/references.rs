@@ -87,7 +87,8 @@ impl References {
         let mut outer = Vec::new();
         let mut level = Level::default();
         for (at, &word) in words.iter().enumerate() {
-            let (before, rest) = (&words[..at], &words[at + 1..]);
+            let before = &words[..at];
+            let rest = &words[at + 1..];
             if is_name(word) && rest.first() == Some(&"(") && !ends_with(before, "into") {
                 found.functions.insert(word.to_owned());
             }
