@@ -49,11 +49,18 @@ fn snapshots_contain_no_debug_output() {
         &mut paths,
     );
     assert!(paths.len() > 50, "found too few snapshots");
+    let pattern = debug_pattern();
     for path in paths {
         let text = fs::read_to_string(&path).unwrap();
         // Skip the snapshot's header.
         let printed = text.splitn(3, "---").nth(2).unwrap_or(&text);
-        let found = debug_pattern().find(printed).map(|found| found.as_str());
+        // A report can quote a traceback of the system under test.
+        let mut own = printed
+            .lines()
+            .filter(|line| !line.trim_start().starts_with("raise "));
+        let found = own
+            .find_map(|line| pattern.find(line))
+            .map(|found| found.as_str());
         assert_eq!(found, None, "{}", path.display());
     }
     assert!(debug_pattern().is_match("ConnectorError { kind: Io, source: hyper }"));
