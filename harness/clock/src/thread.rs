@@ -17,7 +17,7 @@ pub(crate) struct Thread {
     children: File,
     /// The kernel's function in which the thread sleeps. A kernel without symbols lacks this file.
     wchan: Option<File>,
-    /// Opened on first use, because only Go programs need it.
+    /// Opened on first use, because few threads need it.
     syscall: std::sync::OnceLock<Option<File>>,
 }
 
@@ -88,8 +88,19 @@ impl Thread {
     /// Returns whether the thread sleeps until the seccomp supervisor answers its system call.
     pub(crate) fn is_supervised(&self) -> bool {
         // The name of the function depends on what the compiler has inlined.
-        let function = self.wchan.as_ref().and_then(read);
-        function.is_some_and(|name| name.contains("seccomp"))
+        self.wait_channel()
+            .is_some_and(|name| name.contains("seccomp"))
+    }
+
+    /// Returns the kernel's function in which the thread sleeps, or `0` if it runs.
+    fn wait_channel(&self) -> Option<String> {
+        let file = self.wchan.as_ref()?;
+        // Since Linux 6.12, a thread that falls asleep on a busy CPU can stay on the run queue, where it
+        // has no wait channel. A read of its system call returns once it has left the queue.
+        read(file).filter(|name| name != "0").or_else(|| {
+            self.system_call();
+            read(file)
+        })
     }
 }
 
@@ -176,5 +187,40 @@ mod tests {
         };
         assert_eq!(Signals::parse(status), Some(expected));
         assert_eq!(Signals::parse(&status.replace("\tS", "\tZ")), None);
+    }
+
+    #[test]
+    fn thread_that_sleeps_on_a_busy_cpu_has_a_wait_channel() {
+        use std::sync::atomic::{AtomicBool, Ordering};
+        use std::sync::mpsc::channel;
+
+        let is_done = AtomicBool::new(false);
+        let (start, starts) = channel();
+        let (report, reports) = channel();
+        let channels: Vec<_> = std::thread::scope(|scope| {
+            for _ in 0..std::thread::available_parallelism().unwrap().get() {
+                scope.spawn(|| while !is_done.load(Ordering::Relaxed) {});
+            }
+            scope.spawn(move || {
+                for () in starts {
+                    // Only a thread that has used more than its share stays on the run queue.
+                    let since = std::time::Instant::now();
+                    while since.elapsed().as_millis() < 2 {}
+                    report.send(nix::unistd::gettid().as_raw()).unwrap();
+                }
+            });
+            let look = |_| {
+                start.send(()).unwrap();
+                let id = reports.recv().unwrap();
+                let thread = Thread::open(id, id).unwrap();
+                while thread.stat().unwrap().state != 'S' {}
+                thread.wait_channel()
+            };
+            let channels = (0..30).map(look).collect();
+            is_done.store(true, Ordering::Relaxed);
+            drop(start);
+            channels
+        });
+        assert!(!channels.contains(&Some("0".to_owned())), "{channels:?}");
     }
 }
