@@ -636,7 +636,10 @@ impl QueueView {
         let done: Vec<(&Command, &RespValue)> = request.effective_commands(reply).collect();
         for (command, result) in &done {
             for (queue, text) in self.pushed(command) {
-                effects.extend(state.confirm_push(queue, &text, origin));
+                match Self::take_overtaken(state, origin.call, &text) {
+                    Some(overtaken) => effects.extend(overtaken),
+                    None => effects.extend(state.confirm_push(queue, &text, origin)),
+                }
             }
             self.track_receives(state, origin, command, result, &mut effects);
             self.track_streams(state, origin, command, result, &mut effects);
@@ -1506,6 +1509,11 @@ impl ViewState {
             element.deliver(caller, at)
         })];
         if done {
+            // The element is gone by the time that the reply to its push arrives.
+            let element = &self.elements[number];
+            if let Some((push, None)) = element.pushing {
+                self.overtaken(push, text, MoveEffect::Forwarded(element.item()));
+            }
             self.finished(number, &mut effects);
         }
         effects

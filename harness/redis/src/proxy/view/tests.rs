@@ -215,6 +215,18 @@ fn pop_reply_overtakes_push() {
 }
 
 #[test]
+fn pop_that_finishes_its_element_overtakes_push() {
+    let mut fixture = Fixture::new(&[("jobs", list("jobs", &[]))]);
+    let pending = fixture.build_request(&["LPUSH jobs a"]);
+    fixture.view.on_send(&Caller::Client, pending.0, &pending.1);
+    fixture.run(&worker(1), "RPOP jobs", text("a"));
+    assert_eq!(
+        fixture.reply(&Caller::Client, &pending, vec![number(1)]),
+        ["jobs enqueued jobs-1"]
+    );
+}
+
+#[test]
 fn pop_reply_overtakes_requeue() {
     let mut fixture = Fixture::new(&[("jobs", list("jobs", &["doing:*"]))]);
     let first = worker(1);
