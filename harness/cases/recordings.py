@@ -25,7 +25,8 @@ class Collector:
     def collect(self):
         for path in sorted(self.directory.rglob(FILE), key=lambda path: path.stat().st_mtime_ns):
             content = path.read_bytes()
-            if content not in self.seen:
+            # The gate repeats a few tests there, which is no exploration of its own.
+            if content not in self.seen and path.parent.name != "repeat":
                 self.seen.add(content)
                 self.texts.append(self.make_portable(gzip.decompress(content).decode()))
                 report = path.with_name("report.txt")

@@ -12,7 +12,7 @@ export-never-enqueued:
 export-not-retried:
   worth: fix
   causes: [error-not-retried]
-  damage: [{ fault: [rejected], test: ['update user_tasks'] }]
+  damage: [{ fault: [rejected], test: ['update user_tasks', 'select count'] }]
 mail-without-timeout:
   worth: fix
   causes: [no-timeout]

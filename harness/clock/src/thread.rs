@@ -199,7 +199,11 @@ mod tests {
         let (report, reports) = channel();
         let channels: Vec<_> = std::thread::scope(|scope| {
             for _ in 0..std::thread::available_parallelism().unwrap().get() {
-                scope.spawn(|| while !is_done.load(Ordering::Relaxed) {});
+                scope.spawn(|| {
+                    while !is_done.load(Ordering::Relaxed) {
+                        std::hint::spin_loop();
+                    }
+                });
             }
             scope.spawn(move || {
                 for () in starts {

@@ -63,6 +63,14 @@ pub struct Request {
     pub body: Content,
 }
 
+impl Request {
+    /// Returns the path without its query string and its IDs, such as `/orders/{}`.
+    pub fn route(&self) -> String {
+        let path = self.path.split('?').next().unwrap_or_default();
+        rehearsal_core::normalized::path::without_ids(path, [])
+    }
+}
+
 /// Bytes. The file has a string if they are UTF-8, and otherwise `{ "base64": "..." }`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Encoded", into = "Encoded")]
@@ -156,6 +164,12 @@ impl Sample {
 /// Returns whether `kind` is the name of a sample, and not that of a kind in the manifest.
 pub fn is_sample(kind: &str) -> bool {
     kind.contains(SEPARATOR)
+}
+
+/// Returns `kind` without the part that tells the samples of one job apart. Another harvest can change
+/// that part.
+pub fn action_of(kind: &str) -> &str {
+    kind.split(SEPARATOR).next().unwrap_or(kind)
 }
 
 /// Returns the name of the sample in the file at `path`.

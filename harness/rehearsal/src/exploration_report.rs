@@ -12,7 +12,7 @@ use rehearsal_gherkin::{
 };
 use rehearsal_run::finding::Fact;
 use rehearsal_run::{Exit, Shard};
-use rehearsal_verdict::{Outcome, ReasonId, Summary, TestKey};
+use rehearsal_verdict::{ReasonId, Summary, TestKey};
 
 /// The ID of the evidence that `--check` adds if the exploration sees less than before.
 const UNCHECKED: &str = "no-longer-checked";
@@ -53,7 +53,7 @@ pub fn to_results(
     };
     // Decide the verdict. `gate` is the result of `--check`. A line about something that the
     // exploration did not look at fails the run. The other lines are shown with the coverage.
-    let lines = summary.gate.into_iter().flat_map(|gate| &gate.lines);
+    let lines = summary.gate().into_iter().flat_map(|gate| &gate.lines);
     let (unchecked, lines): (Vec<_>, Vec<_>) =
         lines.partition(|(status, _)| status.is_blind_spot());
     for (status, text) in unchecked {
@@ -81,8 +81,9 @@ pub fn to_results(
     // Add a scenario for each planned test, and for each pair of faults that was tested. `rerun`
     // has one command per scenario, so its length is the index of the next scenario.
     let outcomes = || summary.outcomes.iter();
-    let by_key: HashMap<TestKey, &Outcome> = outcomes()
-        .map(|outcome| (outcome.test.key(), outcome))
+    let by_key: HashMap<TestKey, usize> = outcomes()
+        .enumerate()
+        .map(|(index, outcome)| (outcome.test.key(), index))
         .collect();
     let pairs = outcomes()
         .map(|outcome| &outcome.test)
@@ -106,8 +107,8 @@ pub fn to_results(
             }),
         };
         let outcome = by_key.get(&test.key()).copied();
-        let outcome = outcome.map_or_else(ScenarioOutcome::skipped, |outcome| {
-            to_scenario_outcome(outcome, summary)
+        let outcome = outcome.map_or_else(ScenarioOutcome::skipped, |index| {
+            to_scenario_outcome(index, summary)
         });
         indexes.insert(test.key(), rerun.len());
         result.scenarios.push((Arc::new(info), Arc::new(outcome)));
@@ -127,7 +128,8 @@ pub fn to_results(
     RecordedResults::new(run.clone(), result, rerun)
 }
 
-fn to_scenario_outcome(outcome: &Outcome, summary: &Summary<'_>) -> ScenarioOutcome {
+fn to_scenario_outcome(index: usize, summary: &Summary<'_>) -> ScenarioOutcome {
+    let outcome = &summary.outcomes[index];
     let verdict = outcome.mark.exit();
     let find = |is_kind: fn(&ReasonId) -> bool| {
         let id = outcome.reasons.iter().map(|reason| reason.id).find(is_kind);
@@ -148,10 +150,14 @@ fn to_scenario_outcome(outcome: &Outcome, summary: &Summary<'_>) -> ScenarioOutc
         duration: outcome.duration,
         ..ScenarioOutcome::skipped()
     };
-    // The verdicts differ if `--check` accepts this result as known.
-    if summary.verdict_of(outcome) != verdict {
+    if summary.verdict_of(index) != verdict {
         converted.accept();
-        converted.label = Some(format!("{} (known)", outcome.mark));
+        let excuse = if summary.is_warning(index) {
+            "warning"
+        } else {
+            "known"
+        };
+        converted.label = Some(format!("{} ({excuse})", outcome.mark));
     }
     converted
 }

@@ -53,10 +53,12 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 pub mod explore {
     pub use rehearsal_core::state::StoreKind;
     pub use rehearsal_manifest::presets::Shape;
+    pub use rehearsal_run::finding::Severity;
     pub use rehearsal_verdict::{
         BadField, Change, Coverage, CrashPoint, DamageKey, Damaged, Difference, DifferenceKind,
-        Direction, Expectation, FaultKind, Finding, FollowUp, Gap, Mark, MarkReason, Obstacle,
-        Outcome as TestOutcome, Owner, Phase, ReasonId, Site, TestCase,
+        Direction, Expectation, Extra, FaultKind, Finding, FollowUp, Gap, Mark, MarkReason,
+        Obstacle, Outcome as TestOutcome, Owner, Phase, ReasonId, SecondChance, Site, TestCase,
+        Warning,
     };
 
     pub use crate::api::{Exploration, ExploreOptions};

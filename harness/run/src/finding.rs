@@ -22,26 +22,60 @@ impl Fact {
     }
 }
 
-/// The results of one job type. They cover every action and sample that leads to it.
+/// Returns `facts` as lines whose texts start in the same column.
+pub fn align<'a>(facts: impl IntoIterator<Item = &'a Fact>) -> String {
+    let mut text = String::new();
+    for Fact { label, text: fact } in facts {
+        let fact = fact.replace('\n', "\n         ");
+        let _ = writeln!(text, "{:<8} {fact}", format!("{label}:"));
+    }
+    text
+}
+
+/// Whether a finding fails a run by default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// Somebody should change something.
+    #[default]
+    Error,
+    /// A test has shown that the damage is harmless, or that the application cannot prevent it.
+    Warning,
+}
+
+/// How one job fares under one class of faults. The worst result of its tests counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Safety {
+    /// No test has a verdict.
+    #[default]
+    Untested,
+    Safe,
+    /// The tests have only warnings.
+    Warning,
+    Unsafe,
+}
+
+/// The results of one job type or route.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobReport {
     pub name: String,
-    /// The addresses of the state that changes without faults.
-    pub effects: Vec<String>,
-    /// The faults under which every test passed.
-    pub survived: Vec<String>,
+    pub crashes: Safety,
+    pub errors: Safety,
+    pub repeats: Safety,
+    pub races: Safety,
+    pub hangs: Safety,
     /// Indexes into the findings of the run.
     pub findings: Vec<usize>,
-    /// The faults that have no verdict, or the reason why the job never ran.
-    pub untested: String,
+    /// The reason why the job never ran, if it did not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub never_ran: Option<String>,
 }
 
 impl JobReport {
     /// Returns the texts that can come from the system under test.
     pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
-        self.effects
-            .iter_mut()
-            .chain([&mut self.name, &mut self.untested])
+        self.never_ran.iter_mut().chain([&mut self.name])
     }
 }
 
@@ -59,9 +93,10 @@ pub struct Location {
 pub struct FindingReport {
     /// What happens, and under which fault.
     pub title: String,
-    /// `Passed` if `--check` accepts the finding.
+    pub severity: Severity,
+    /// `Passed` for a warning that is not denied, and for a finding that `--check` accepts.
     pub verdict: Exit,
-    /// With `--check`: `new` or `known`.
+    /// With `--check`: `new`, `known` or `not repeated`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
     /// The ID of the shape, for `rehearse explain`.
@@ -69,6 +104,8 @@ pub struct FindingReport {
     pub shape: Option<String>,
     /// `application`, `library` or `trade-off`.
     pub owner: String,
+    /// The jobs and routes in which the faults fall.
+    pub jobs: Vec<String>,
     /// The addresses of the damaged state, starting with the most important.
     pub state: Vec<String>,
     /// The cause, the damage and the advice.
@@ -85,23 +122,21 @@ pub struct FindingReport {
 }
 
 impl FindingReport {
-    /// Returns the title, preceded by the status if there is one.
+    /// Returns the title, preceded by the status if there is one, and by whether it is a warning.
     pub fn heading(&self) -> String {
-        match &self.status {
-            Some(status) => format!("{status}: {}", self.title),
-            None => self.title.clone(),
-        }
+        let severity = (self.severity == Severity::Warning).then_some("warning");
+        let labels = self.status.as_deref().into_iter().chain(severity);
+        let parts: Vec<&str> = labels.chain([self.title.as_str()]).collect();
+        parts.join(": ")
     }
 
     /// Returns the details and the rerun command as aligned lines.
     pub fn body(&self) -> String {
-        let rerun = Fact::new("rerun", &self.rerun);
-        let mut text = String::new();
-        for Fact { label, text: fact } in self.details.iter().chain([&rerun]) {
-            let fact = fact.replace('\n', "\n         ");
-            let _ = writeln!(text, "{:<8} {fact}", format!("{label}:"));
-        }
-        text
+        align(
+            self.details
+                .iter()
+                .chain([&Fact::new("rerun", &self.rerun)]),
+        )
     }
 
     /// Returns every text that can come from the system under test.
@@ -110,7 +145,10 @@ impl FindingReport {
         let events = diagrams.flat_map(|diagram| &mut diagram.events);
         let details = self.details.iter_mut().map(|detail| &mut detail.text);
         let texts = events.map(|event| &mut event.text).chain(details);
-        texts.chain(&mut self.state).chain([&mut self.title])
+        texts
+            .chain(&mut self.jobs)
+            .chain(&mut self.state)
+            .chain([&mut self.title])
     }
 }
 

@@ -283,6 +283,7 @@ pub(crate) fn test(fault: FaultKind, name: &str) -> TestCase {
         kind: None,
         against: None,
         in_one_process: false,
+        races_its_job: false,
         awaits_acknowledgment: false,
         merged: Vec::new(),
         equivalents: Vec::new(),
@@ -301,6 +302,7 @@ pub(crate) fn difference(kind: DifferenceKind, store_kind: StoreKind) -> Differe
         record: String::new(),
         changes: Vec::new(),
         ignore: Vec::new(),
+        extra: None,
     }
 }
 

@@ -5,6 +5,7 @@ from celery import shared_task
 from django.db import transaction
 from django.utils import timezone
 from kombu.exceptions import OperationalError as BrokerError
+from redis import RedisError
 
 from accounts import audit
 from boxoffice import mail
@@ -18,7 +19,7 @@ logger = logging.getLogger(__name__)
 TIME_TO_PAY = timedelta(minutes=30)
 
 
-@shared_task(base=ReliableTask, autoretry_for=(*ReliableTask.autoretry_for, BrokerError))
+@shared_task(base=ReliableTask, autoretry_for=(*ReliableTask.autoretry_for, BrokerError, RedisError))
 def charge_order(order_id):
     with transaction.atomic():
         order = Order.objects.select_for_update().get(pk=order_id)

@@ -15,7 +15,7 @@ use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, explain_hints};
 use rehearsal_verdict::recording;
 
-use super::options::AcceptArguments;
+use super::options::GateArguments;
 use super::{CommandError, Console, ManifestArgument, VerboseArgument, explore};
 
 #[derive(Clone, Debug, Args)]
@@ -28,7 +28,7 @@ pub(super) struct AnalyzeArguments {
     #[command(flatten)]
     manifest: ManifestArgument,
     #[command(flatten)]
-    gate: AcceptArguments,
+    gate: GateArguments,
 }
 
 pub(super) fn analyze(
@@ -41,7 +41,7 @@ pub(super) fn analyze(
     } else if path.to_string_lossy().ends_with(".json.gz") {
         path.clone()
     } else {
-        arguments.gate.reject("a history")?;
+        arguments.gate.files.reject("a history")?;
         return analyze_history(arguments, console);
     };
     let sql = arguments.verbose.sql();

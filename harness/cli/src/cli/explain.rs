@@ -35,6 +35,7 @@ const SHAPES: &[Page] = pages!["shapes":
     "stale-overwrite",
     "stale-argument",
     "deadlock",
+    "skipped-commit",
 ];
 
 const RULES: &[Page] = pages!["rules":

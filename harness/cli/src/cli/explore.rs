@@ -4,6 +4,7 @@ pub(super) mod analyze;
 mod progress;
 mod scope;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -21,20 +22,25 @@ use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_gherkin::report::{ReportOptions, Stream};
 use rehearsal_gherkin::{Evidence, RunInfo, RunResult};
 use rehearsal_manifest::Manifest;
+use rehearsal_manifest::sample::is_sample;
+use rehearsal_run::finding::{FindingReport, Severity};
 use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::{AcceptedFindings, GateResult, GatedRun, Status};
-use rehearsal_verdict::{Mark, Request, Rerun, Section, Summary};
+use rehearsal_verdict::{Effort, Mark, Outcome, Request, Rerun, Section, Summary, TestCase};
 
 use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
 use super::console::columns;
 use super::merge::MergedShards;
-use super::options::{AcceptArguments, AcceptedFiles, SystemArguments};
+use super::options::{AcceptArguments, AcceptedFiles, GateArguments, SystemArguments};
 use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, create_run_directory, route, write_reports,
 };
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
+
+/// The subdirectory of a run for the tests that `--check` repeats.
+const REPEAT_DIRECTORY: &str = "repeat";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExploreArguments {
@@ -70,7 +76,7 @@ pub(super) struct ExploreArguments {
     #[command(flatten)]
     verbose: VerboseArgument,
     #[command(flatten)]
-    gate: AcceptArguments,
+    gate: GateArguments,
 }
 
 pub(super) fn explore(
@@ -86,7 +92,7 @@ pub(super) fn explore(
     let requests = arguments.report.requests(&system.reports())?;
     check_for_exploration(&requests)?;
     // The *gate* compares the findings with the accepted ones (`--check` and `--accept`).
-    let gate = arguments.gate.open(&system.manifest)?;
+    let gate = arguments.gate.files.open(&system.manifest)?;
     let earlier = arguments
         .resume
         .as_ref()
@@ -95,7 +101,7 @@ pub(super) fn explore(
         Some(run) => arguments.scope.merge_with_saved(run)?,
         None => arguments.scope.clone(),
     };
-    scope.check_gate(&arguments.gate)?;
+    scope.check_gate(&arguments.gate.files)?;
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let _directory = create_run_directory(&info)?;
@@ -114,7 +120,8 @@ pub(super) fn explore(
     console.print(&describe_request(&request, suite.manifest()));
     let sql = arguments.verbose.sql();
     let suite = Arc::new(suite);
-    let rerun = Rerun::Command([scope.to_args(), system.to_args()].concat());
+    let deny = arguments.gate.deny;
+    let rerun = Rerun::Command([scope.to_args(), deny.to_args(), system.to_args()].concat());
     let printer = ProgressPrinter::new(suite.manifest(), sql, &rerun, gate.accepted.as_ref());
     let output = ProgressOutput {
         printer,
@@ -126,10 +133,11 @@ pub(super) fn explore(
         info: &info,
         request: &request,
         done: &done,
-        is_gated: gate.accepted.is_some(),
+        accepted: gate.accepted.as_ref(),
+        denies_warnings: deny.denies_warnings(),
     };
-    let exploration = match run_tests(prepared, output, console) {
-        Ok(exploration) => exploration,
+    let (exploration, repeated) = match run_tests(prepared, output, console) {
+        Ok(results) => results,
         // The exploration ended without results. Still write the reports, with the error in them.
         Err(error) => {
             let results = to_results(
@@ -144,14 +152,12 @@ pub(super) fn explore(
         }
     };
     // Compare with the accepted findings, print the results, and write the reports.
-    let run = GatedRun::new(&exploration.plan, &exploration.outcomes, &request);
-    let checked = check(&gate, &run);
-    let summary = Summary {
-        plan: &exploration.plan,
-        outcomes: &exploration.outcomes,
-        rerun,
-        gate: checked.as_ref(),
+    let run = GatedRun {
+        repeated: &repeated,
+        denies_warnings: deny.denies_warnings(),
+        ..GatedRun::new(&exploration.plan, &exploration.outcomes, &request)
     };
+    let summary = summarize(&gate, &run, rerun);
     print_results(&summary, &exploration, &request, arguments, console)?;
     let interruption = exploration.interrupted.then(|| {
         let command = resume_command(arguments, &request);
@@ -208,8 +214,33 @@ struct PreparedRun<'a> {
     request: &'a Request,
     /// The results of an earlier run that is resumed.
     done: &'a Outcomes,
-    /// Whether the findings are compared with accepted ones.
-    is_gated: bool,
+    /// The findings that `--check` accepts.
+    accepted: Option<&'a AcceptedFindings>,
+    denies_warnings: bool,
+}
+
+impl PreparedRun<'_> {
+    /// Returns the request that runs a few tests of each new finding again, if there is any.
+    fn repeat_of(self, exploration: &Exploration) -> Option<Request> {
+        let suspects = self.accepted?.suspects(&GatedRun {
+            denies_warnings: self.denies_warnings,
+            ..GatedRun::new(&exploration.plan, &exploration.outcomes, self.request)
+        });
+        // Each sample costs control runs of its own.
+        let samples = suspects
+            .iter()
+            .map(|test| test.kind.clone().filter(|kind| is_sample(kind)));
+        let samples: Option<BTreeSet<String>> = samples.collect();
+        (!suspects.is_empty() && !exploration.interrupted).then(|| Request {
+            only: suspects.iter().map(TestCase::key).collect(),
+            job_names: samples.into_iter().flatten().collect(),
+            directory: self.request.directory.join(REPEAT_DIRECTORY),
+            shard: None,
+            pairs: None,
+            until: None,
+            ..self.request.clone()
+        })
+    }
 }
 
 /// How to show the progress of an exploration.
@@ -220,18 +251,19 @@ struct ProgressOutput<'a> {
     sql: SqlDetail,
 }
 
-/// Starts the shared servers, runs the exploration and prints its progress.
+/// Starts the shared servers, runs the exploration and prints its progress. Also returns the outcomes of
+/// the tests that the gate has asked to repeat.
 fn run_tests(
     prepared: PreparedRun<'_>,
     output: ProgressOutput<'_>,
     console: &mut Console,
-) -> Result<Exploration, CommandError> {
+) -> Result<(Exploration, Vec<Outcome>), CommandError> {
     let PreparedRun {
         suite,
         info,
         request,
         done,
-        is_gated,
+        ..
     } = prepared;
     let ProgressOutput {
         mut printer,
@@ -241,10 +273,33 @@ fn run_tests(
     let interrupt = console.interrupt.clone();
     let exploration = with_environment(suite, info, console, move |environment, console| {
         printer.set_bar(live.map(|stream| StatusBar::new(stream, columns)));
-        run(environment, request, done, &interrupt, &mut |progress| {
+        let exploration = run(environment, request, done, &interrupt, &mut |progress| {
             printer.print(&progress, console);
         })
-        .map_err(|error| to_gate_error(&error, sql, is_gated))
+        .map_err(|error| to_gate_error(&error, sql, prepared.accepted.is_some()))?;
+        printer.set_bar(None);
+        let Some(repeat) = prepared.repeat_of(&exploration) else {
+            return Ok((exploration, Vec::new()));
+        };
+        let count = plural(repeat.only.len(), "test");
+        console.print(&format!(
+            "repeating {count} with new damage, after fresh control runs\n"
+        ));
+        // Without a second result, the first one stands.
+        let repeated = std::fs::create_dir(&repeat.directory).ok().and_then(|()| {
+            run(
+                environment,
+                &repeat,
+                &Outcomes::new(),
+                &interrupt,
+                &mut |_| {},
+            )
+            .ok()
+        });
+        Ok((
+            exploration,
+            repeated.map(|again| again.outcomes).unwrap_or_default(),
+        ))
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
 }
@@ -291,10 +346,10 @@ fn print_results(
     console: &mut Console,
 ) -> Result<(), CommandError> {
     let sql = arguments.verbose.sql();
-    let full_report = save_report(summary, &exploration.effort, &request.directory);
-    let full_report = full_report.map_err(CommandError::harness_error)?;
+    save_report(summary, &exploration.effort, &request.directory)
+        .map_err(CommandError::harness_error)?;
     print_findings(summary, sql, console);
-    let mut text = summary.tests(&exploration.effort, sql);
+    let mut text = summary.ending(&exploration.effort, sql);
     let planned = exploration.plan.for_shard(request.shard).len();
     let untested = planned.saturating_sub(exploration.outcomes.len());
     if untested > 0 && request.until.is_some() && !exploration.interrupted {
@@ -307,33 +362,47 @@ fn print_results(
     if arguments.timings {
         text += &sql.format_text(&exploration.timings.to_string());
     }
-    let _ = writeln!(text, "full text: {}", full_report.display());
-    let _ = writeln!(text, "results: {}", request.directory.display());
     console.print(&text);
     Ok(())
 }
 
 fn print_findings(summary: &Summary<'_>, sql: SqlDetail, console: &mut Console) {
     console.print("\n");
+    let mut is_spaced = true;
     for Section {
         verdict,
         heading,
         body,
     } in summary.sections(sql)
     {
-        let heading = console.painter().verdict(verdict, &printable(&heading));
+        let heading = printable(&heading);
+        let heading = match verdict {
+            Exit::Passed => heading,
+            _ => console.painter().verdict(verdict, &heading),
+        };
         console.print_styled(&heading);
-        console.print(&format!("\n{body}\n"));
+        console.print(&format!("\n{body}"));
+        is_spaced = !body.is_empty();
+    }
+    if !is_spaced {
+        console.print("\n");
     }
 }
 
-/// Applies `--check`. If every shard ended during its control runs, there is no plan to compare.
-fn check(files: &AcceptedFiles<AcceptedFindings>, run: &GatedRun<'_>) -> Option<GateResult> {
+/// Applies `--deny` and `--check`. If every shard ended during its control runs, there is no plan to
+/// compare.
+fn summarize<'a>(
+    files: &AcceptedFiles<AcceptedFindings>,
+    run: &GatedRun<'a>,
+    rerun: Rerun,
+) -> Summary<'a> {
     let accepted = files
         .accepted
         .as_ref()
         .filter(|_| !run.plan.tests.is_empty());
-    accepted.map(|accepted| accepted.check(run))
+    Summary::new(run.plan, run.outcomes, rerun)
+        .with_denied_warnings(run.denies_warnings)
+        .with_gate(accepted.map(|accepted| accepted.check(run)))
 }
 
 /// Returns the command that resumes an interrupted run.
@@ -397,7 +466,7 @@ impl Conclusion<'_> {
         print_verdict(
             &results.result,
             exit,
-            self.summary.gate,
+            self.summary.gate(),
             &self.accept_command,
             console,
         );
@@ -413,7 +482,7 @@ fn print_verdict(
     accept_command: &str,
     console: &mut Console,
 ) {
-    let mut text = "\n".to_owned();
+    let mut text = String::new();
     for evidence in result
         .evidence
         .iter()
@@ -421,7 +490,17 @@ fn print_verdict(
     {
         let _ = writeln!(text, "{}", evidence.message);
     }
-    let mut counts = vec![plural(result.findings.len(), "finding")];
+    let count = |fits: &dyn Fn(&FindingReport) -> bool| {
+        result
+            .findings
+            .iter()
+            .filter(|finding| fits(finding))
+            .count()
+    };
+    let warnings = count(&|finding| finding.severity == Severity::Warning);
+    let unknown = count(&|finding| finding.verdict == Exit::Inconclusive);
+    let mut counts = vec![plural(result.findings.len() - warnings - unknown, "error")];
+    counts.extend((unknown > 0).then(|| format!("{unknown} inconclusive")));
     if let Some(gate) = gate {
         for (status, line) in gate
             .lines
@@ -430,15 +509,12 @@ fn print_verdict(
         {
             let _ = writeln!(text, "{status}: {line}");
         }
-        let known = result
-            .findings
-            .iter()
-            .filter(|finding| finding.verdict == Exit::Passed)
-            .count();
+        let [new, known, flaky] = [Status::New, Status::Known, Status::NotRepeated]
+            .map(|status| count(&|finding| finding.status == Some(status.to_string())));
         let [unchecked, untested, fixed] = [Status::Unchecked, Status::Untested, Status::Fixed]
             .map(|status| gate.with_status(status).count());
-        let new = result.findings.len() - known;
         counts = vec![format!("{new} new, {known} known, {fixed} fixed")];
+        counts.extend((flaky > 0).then(|| format!("{flaky} {}", Status::NotRepeated)));
         counts.extend((unchecked > 0).then(|| format!("{unchecked} {}", Status::Unchecked)));
         counts.extend((untested > 0).then(|| format!("{untested} {}", Status::Untested)));
         if new + unchecked + untested > 0 {
@@ -453,6 +529,7 @@ fn print_verdict(
             );
         }
     }
+    counts.extend((warnings > 0).then(|| plural(warnings, "warning")));
     console.print(&SqlDetail::Short.format_text(&text));
     let verdict = console.painter().verdict(exit, &exit.to_string());
     console.print_styled(&format!("verdict: {verdict} ({})\n", counts.join(", ")));
@@ -461,7 +538,7 @@ fn print_verdict(
 fn accept_command(
     scope: &ScopeArguments,
     system: &SystemArguments,
-    gate: &AcceptArguments,
+    gate: &GateArguments,
 ) -> String {
     let arguments = [
         scope.to_fault_args(),
@@ -476,16 +553,16 @@ fn accept_command(
 pub(super) fn merge(
     MergedShards { shards, problems }: MergedShards<'_>,
     system: &SystemArguments,
-    gate: &AcceptArguments,
+    gate: &GateArguments,
     options: ReportOptions,
     sql: SqlDetail,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     check_for_exploration(&options.requests)?;
-    let files = gate.open(&system.manifest)?;
+    let files = gate.files.open(&system.manifest)?;
     let runs = shards.directories();
     let scope = ScopeArguments::read(runs[0])?;
-    scope.check_gate(gate)?;
+    scope.check_gate(&gate.files)?;
     let info = system.new_run(shards.system(), scope.seed);
     let _directory = create_run_directory(&info)?;
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
@@ -497,18 +574,19 @@ pub(super) fn merge(
         faults: &faults,
         processes: &processes,
         every: scope.is_every_time(),
+        repeated: &[],
+        denies_warnings: gate.deny.denies_warnings(),
     };
-    let checked = check(&files, &run);
-    let summary = Summary {
-        plan: &merged.plan,
-        outcomes: &merged.outcomes,
-        rerun: Rerun::Command([scope.to_args(), system.to_args()].concat()),
-        gate: checked.as_ref(),
-    };
+    let rerun = Rerun::Command([scope.to_args(), gate.deny.to_args(), system.to_args()].concat());
+    let summary = summarize(&files, &run, rerun);
     let duration = merged.outcomes.iter().map(|outcome| outcome.duration).sum();
     print_findings(&summary, sql, console);
-    let overview = summary.overview(merged.outcomes.len(), duration, sql);
-    console.print(&format!("{}\n{overview}", summary.tables(sql)));
+    let effort = Effort {
+        tested: merged.outcomes.len(),
+        duration,
+        ..Effort::default()
+    };
+    console.print(&summary.ending(&effort, sql));
     let conclusion = Conclusion {
         summary,
         run,

@@ -12,7 +12,7 @@ use rehearsal_run::Exit;
 use rehearsal_run::shards::{Command, SUMMARY, Shards, copy_files};
 
 use super::known_failures::conclude;
-use super::options::{AcceptArguments, SystemArguments};
+use super::options::{AcceptArguments, GateArguments, SystemArguments};
 use super::output::{ReportArgument, route, write_reports};
 use super::{CommandError, Console, VerboseArgument, explore, mutate};
 
@@ -32,7 +32,7 @@ pub(super) struct MergeArguments {
     #[command(flatten)]
     verbose: VerboseArgument,
     #[command(flatten)]
-    gate: AcceptArguments,
+    gate: GateArguments,
 }
 
 pub(super) fn merge(
@@ -63,9 +63,9 @@ pub(super) fn merge(
         .collect();
     let mut gate = arguments.gate.clone();
     // The findings of a missing shard would be dropped from the accepted file.
-    let is_not_saved = !gaps.is_empty() && gate.accept.is_some();
+    let is_not_saved = !gaps.is_empty() && gate.files.accept.is_some();
     if is_not_saved {
-        gate.accept = None;
+        gate.files.accept = None;
     }
     // A shard that was killed while it started has no summary.
     let summaries = runs.iter().filter(|run| run.join(SUMMARY).exists());
@@ -77,12 +77,12 @@ pub(super) fn merge(
         problems: problems.clone(),
     };
     let mut exit = match shards.command() {
-        Command::Run => merge_runs(merged, &recorded, system, &gate, options, console)?,
+        Command::Run => merge_runs(merged, &recorded, system, &gate.files, options, console)?,
         Command::Explore => {
             let sql = arguments.verbose.sql();
             explore::merge(merged, system, &gate, options, sql, console)?
         }
-        Command::Mutate => mutate::merge(&shards, system, &gate, console)?,
+        Command::Mutate => mutate::merge(&shards, system, &gate.files, console)?,
     };
     shards.mark_merged();
     for problem in problems {

@@ -84,7 +84,7 @@ impl SystemArguments {
 /// Options that compare results with an accepted file, or update that file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct AcceptArguments {
-    /// Fail only for a failure that is not accepted in FILE, or that has grown
+    /// Fail only for a failure that is not accepted in FILE
     ///
     /// FILE defaults to rehearsal-accepted.yaml for `run`, rehearsal-explored.yaml for `explore`,
     /// and features/rehearsal-mutants.json for `mutate`. These paths are relative to the manifest's
@@ -140,6 +140,48 @@ impl AcceptArguments {
             .filter(|file| *file != Path::new(DEFAULT_FILE));
         let file = file.map(|file| file.display().to_string());
         std::iter::once("--accept".to_owned()).chain(file).collect()
+    }
+}
+
+/// The `--deny` option of an exploration.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub(super) struct DenyArgument {
+    /// Fail an exploration for its warnings too, and not only for its errors
+    #[arg(long, value_name = "WHAT")]
+    deny: Option<Denied>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Denied {
+    Warnings,
+}
+
+impl DenyArgument {
+    pub(super) fn denies_warnings(self) -> bool {
+        self.deny.is_some()
+    }
+
+    pub(super) fn to_args(self) -> Vec<String> {
+        Vec::from_iter(
+            self.deny
+                .map(|Denied::Warnings| "--deny=warnings".to_owned()),
+        )
+    }
+}
+
+/// The options that decide whether the results of an exploration pass.
+#[derive(Clone, Debug, Args)]
+pub(super) struct GateArguments {
+    #[command(flatten)]
+    pub(super) deny: DenyArgument,
+    #[command(flatten)]
+    pub(super) files: AcceptArguments,
+}
+
+impl GateArguments {
+    /// Returns the arguments that accept what this gate checks.
+    pub(super) fn to_accept_args(&self) -> Vec<String> {
+        [self.deny.to_args(), self.files.to_accept_args()].concat()
     }
 }
 

@@ -106,7 +106,7 @@ fn init_infers_routes() {
     }
     system.expect_exit(0, &["check"]);
     let found = system.expect_exit(1, &["explore", "--fault", "kill"]);
-    assert!(found.contains("after \"POST /labels\""), "{found}");
+    assert!(found.contains("sends `POST /labels` twice"), "{found}");
     assert_mentions(&found, &["where:", "worker.py:"]);
     let rejected = system.expect_exit(2, &arguments);
     assert_mentions(&rejected, &["rehearsal.yaml", "--force"]);

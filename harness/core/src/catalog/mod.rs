@@ -384,8 +384,23 @@ fn describe(statement: &str, words: &[&str], references: &References) -> Stateme
         joined: names(true),
         first_selected: words.strip_prefix(&["select"]).and_then(qualified_name),
         updated: updated.collect(),
+        filters: filters(words),
         inserted: references.inserted.clone(),
     }
+}
+
+/// Returns the names from the first condition or order of a statement up to its `returning` clause.
+fn filters(words: &[&str]) -> BTreeSet<String> {
+    let rest = words
+        .iter()
+        .skip_while(|word| !["where", "on", "having", "order"].contains(word));
+    let names = rest
+        .take_while(|word| **word != "returning")
+        .map(|word| unqualified(word));
+    names
+        .filter(|name| name.starts_with(char::is_alphabetic))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Computes FNV-1a, which is the same in every build. Recordings keep the result.

@@ -147,6 +147,9 @@ pub struct StatementFacts {
     /// The columns that an `update` assigns to, for each table without its schema.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub updated: BTreeMap<String, BTreeSet<String>>,
+    /// The words of its conditions and its order, which include the columns that choose its rows.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub filters: BTreeSet<String>,
     /// The columns that an `insert` may set, even inside a `with` clause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inserted: Option<Columns>,

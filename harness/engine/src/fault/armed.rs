@@ -385,7 +385,7 @@ impl ArmedFault {
     ) -> bool {
         let key = invocation.map(|invocation| (invocation.to_owned(), message.cloned()));
         if let Some(acts) = key.as_ref().and_then(|key| self.invocations.get(key)) {
-            return *acts;
+            return *acts && !self.fault.spares_retries;
         }
         let counted_for = message.filter(|_| self.fault.scope.messages != MessageFilter::Any);
         let number = self.count(counted_for.cloned());

@@ -42,6 +42,9 @@ pub struct Fault {
     pub effect: Effect,
     /// Whether the scenario can pass even if the fault is never injected.
     pub optional: bool,
+    /// Whether the retries that an SDK makes for an affected call go through. By default, they are
+    /// affected too, so that the application sees the failure.
+    pub spares_retries: bool,
 }
 
 impl Fault {
@@ -58,6 +61,7 @@ impl Fault {
             until: Vec::new(),
             effect,
             optional: false,
+            spares_retries: false,
         }
     }
 

@@ -5,7 +5,7 @@
 //! command, or from a saved sample. The client also runs `messages.setup`, lists the job types, and
 //! reads values from a process over HTTP.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -37,6 +37,7 @@ use super::observer::Observer;
 use super::plan::Plan;
 use super::process_error::ProcessError;
 use super::processes::Processes;
+use super::registry::JobRegistry;
 use super::resources::Resources;
 use rehearsal_core::evidence::RejectionCause;
 
@@ -413,18 +414,15 @@ impl Client {
         Ok(self.processes.client_address(role).await?)
     }
 
-    /// Returns the names of all job types, or none if they are unknown. Call this after the workers have
-    /// connected.
+    /// Returns the job types, as far as they are known. Call this after the workers have connected.
     ///
     /// # Errors
     /// Fails if the command in `explore.jobs` does not exit with code 0.
-    pub async fn registered_jobs(&self) -> Result<BTreeSet<String>, RehearsalError> {
+    pub async fn registered_jobs(&self) -> Result<JobRegistry, RehearsalError> {
+        let listed = self.dependencies.redirects.listed_jobs();
+        let mut registry = JobRegistry::parse(&listed.unwrap_or_default());
         let lines = match &self.manifest.explore.jobs {
-            None => self
-                .dependencies
-                .redirects
-                .listed_jobs()
-                .unwrap_or_default(),
+            None => return Ok(registry),
             Some(JobList::Names(names)) => names.join("\n"),
             Some(JobList::Command(command)) => {
                 let result = self
@@ -442,12 +440,8 @@ impl Client {
                 String::from_utf8_lossy(&result.output).into_owned()
             }
         };
-        Ok(lines
-            .lines()
-            .map(str::trim)
-            .filter(|name| !name.is_empty())
-            .map(str::to_owned)
-            .collect())
+        registry.names = JobRegistry::parse(&lines).names;
+        Ok(registry)
     }
 
     /// Returns the default reply timeout, which is 75% of `limits.step` but at least

@@ -179,13 +179,19 @@ async fn observe(
     let mut restarted = restarted?;
     observer.catch_up().await;
     idle.push(observer.idle.state().await?);
-    if fault_free.values().any(|runs| !runs[0].late.is_empty()) {
-        // The expected states include late work, so they were taken after a long wait. Add the
-        // state of a system without work that has waited too.
+    let has_late_work = fault_free.values().any(|runs| !runs[0].late.is_empty());
+    if has_late_work || has_met_timer(&fault_free, &observer.aging.borrow(), &context.routine()) {
+        // The expected states include what time alone has changed. Add the state of a system without
+        // work that has waited too.
         restarted.push(observer.restart.state().await?);
     }
     startup.retain(|answered| !context.routine().is_idle_call(&answered.call));
     let afterward = seen_afterward.borrow().clone();
+    let jobs = deployments[0]
+        .rehearsal()
+        .client()
+        .registered_jobs()
+        .await?;
     let recorded = FirstControls {
         routine: context.routine(),
         idle,
@@ -198,15 +204,38 @@ async fn observe(
         has_recurring_job: !observer.aging.into_inner().pending.is_empty(),
         fault_free,
         failed,
-        registered_jobs: deployments[0]
-            .rehearsal()
-            .client()
-            .registered_jobs()
-            .await?,
+        periods: jobs.periods(context.manifest()),
+        registered_jobs: jobs.names,
+        timer_calls: afterward
+            .iter()
+            .map(|answered| (*answered.call.normalized).clone())
+            .collect(),
     };
     Ok(Controls {
         recorded,
         afterward,
+    })
+}
+
+/// Returns whether a timer has written during only one of a load's two runs.
+fn has_met_timer(
+    fault_free: &BTreeMap<Load, Vec<FaultFree>>,
+    aging: &Aging,
+    routine: &Routine,
+) -> bool {
+    let mut writes = aging
+        .calls
+        .iter()
+        .filter(|timer| timer.wrote && !routine.is_idle_reply(timer));
+    writes.any(|timer| {
+        let has_it = |run: &FaultFree| {
+            run.calls
+                .iter()
+                .any(|answered| answered.call.normalized == timer.call.normalized)
+        };
+        fault_free
+            .values()
+            .any(|runs| has_it(&runs[0]) != has_it(&runs[1]))
     })
 }
 

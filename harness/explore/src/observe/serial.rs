@@ -204,9 +204,15 @@ async fn submit(run: &Serial, deployment: &Deployment) -> Result<Unchecked, Rehe
     let mut earlier = None;
     deployment.set_up().await?;
     for (index, number) in run.order.iter().enumerate() {
-        if run.variant.purpose == Purpose::AfterRestart && index + 1 == run.order.len() {
-            let is_graceful = false;
-            restart_all(deployment, is_graceful).await?;
+        match run.variant.purpose {
+            Purpose::AfterRestart if index + 1 == run.order.len() => {
+                let is_graceful = false;
+                restart_all(deployment, is_graceful).await?;
+            }
+            Purpose::NextRun(interval) if index > 0 => {
+                _ = deployment.leap(interval, client.pace).await;
+            }
+            _ => {}
         }
         if let Some(rejection) = client.process(*number).await? {
             client.assessment.add_rejection(&rejection);
@@ -298,9 +304,20 @@ impl Client<'_> {
     async fn process(&mut self, number: u32) -> Result<Option<Rejection>, RehearsalError> {
         let deployment = self.deployment;
         let first = deployment.calls().answered.len();
+        // A repeated message has the same number, so only the position tells.
+        let is_last = self.calls.len() + 1 == self.run.order.len();
+        let queues_jobs = self.run.variant.purpose == Purpose::QueuedJobs;
+        if queues_jobs {
+            deployment.withhold_deliveries();
+        }
         if let Some(rejection) = deployment.submit(number).await? {
             return Ok(Some(rejection));
         }
+        if queues_jobs && !is_last {
+            self.calls.push(Vec::new());
+            return Ok(None);
+        }
+        deployment.release_deliveries();
         self.accepted.get_or_insert(deployment.now());
         // The pauses show at the first message. The others need to be watched only that long.
         let pause = if self.calls.is_empty() {
@@ -314,8 +331,6 @@ impl Client<'_> {
                 .watch(async |_, quiet| Ok(quiet >= pause))
                 .await?;
         }
-        // A repeated message has the same number, so only the position tells.
-        let is_last = self.calls.len() + 1 == self.run.order.len();
         if !(has_late_work && self.run.defers_late_work) || is_last {
             self.await_late_work(number, first).await;
             self.finish(pause).await?;

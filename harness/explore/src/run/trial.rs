@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use rehearsal_checker::check::CheckResult;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::Delivery;
 use rehearsal_checker::timeline;
@@ -23,7 +24,8 @@ use rehearsal_verdict::judge::test::{Course, Judge, Judgment, Need};
 use rehearsal_verdict::model::point::TestCase;
 use rehearsal_verdict::recording::control::Variant;
 use rehearsal_verdict::recording::test::{
-    Abort, AbortCause, Check, Circumstances, Incidents, Injected, Observed, Settled, TestRun, Wait,
+    Abort, AbortCause, Chance, Check, Circumstances, Incidents, Injected, Observed, SecondRun,
+    Settled, TestRun, Wait,
 };
 use rehearsal_verdict::timing::finish::{Memory, Next, TICK, Unfinished, WaitEnd};
 use rehearsal_verdict::timing::horizon::Age;
@@ -91,6 +93,23 @@ impl Start {
             submitted: self.submitted,
             calls,
             state_at_error: self.state_at_error.as_ref(),
+        }
+    }
+}
+
+/// How far the record of a deployment has got.
+struct Recorded {
+    check: CheckResult,
+    entries: usize,
+    calls: usize,
+}
+
+impl Recorded {
+    fn of(deployment: &Deployment) -> Self {
+        Self {
+            check: deployment.rehearsal().check(),
+            entries: deployment.rehearsal().history().entries().len(),
+            calls: deployment.calls().answered.len(),
         }
     }
 }
@@ -181,7 +200,7 @@ impl<'a> Trial<'a> {
         drop(timer);
         drop(permit);
         let observed = self.observe(&deployment, slot, with_follow_up).await;
-        let observed = observed.map_err(|error| to_abort(&error));
+        let mut observed = observed.map_err(|error| to_abort(&error));
         let mut assessment = Assessment::default();
         let mut differences = Vec::new();
         match &observed {
@@ -195,6 +214,22 @@ impl<'a> Trial<'a> {
         }
         let mut problems = assessment.describe();
         problems.extend(differences.iter().map(ToString::to_string));
+        let chance = self
+            .judge
+            .second_chance(&differences)
+            .filter(|_| self.inspect.is_none());
+        let mut before_chance = None;
+        if let Some((chance, observed)) = chance.zip(observed.as_mut().ok())
+            && observed.allows_second_chance()
+        {
+            before_chance = Some(Recorded::of(&deployment));
+            // Without a result, the damage stands as it is.
+            observed.second_run = self
+                .run_again(&deployment, chance, observed)
+                .await
+                .ok()
+                .flatten();
+        }
         if let Some((sender, interrupt)) = &self.inspect {
             // The user gets addresses that bypass the proxies, which the audit would report.
             deployment.rehearsal().allow_direct_connections().await;
@@ -208,10 +243,59 @@ impl<'a> Trial<'a> {
             }
         }
         let _timer = self.context.timings.begin(Part::Stop);
-        let ended = deployment
+        let mut ended = deployment
             .end(assessment.mark().conclusion(), problems)
             .await;
+        // The rules know nothing of a second chance, and would take it for the system's own recovery.
+        if let Some(Recorded {
+            check,
+            entries,
+            calls,
+        }) = before_chance
+        {
+            ended.check = check;
+            ended.entries.truncate(entries);
+            ended.calls.truncate(calls);
+        }
         Ok((observed, ended))
+    }
+
+    /// Submits the message again. Returns `None` if the system does not get to the end of its job.
+    async fn run_again(
+        &self,
+        deployment: &Deployment,
+        chance: Chance,
+        observed: &Observed,
+    ) -> Result<Option<SecondRun>, RehearsalError> {
+        let _timer = self.context.timings.begin(Part::Settle);
+        let pace = self.judge.workload.pace;
+        if let Chance::NextRun { interval, .. } = chance {
+            let remaining = (observed.submitted + interval) - deployment.now();
+            if !remaining.is_zero() && !deployment.leap(remaining, pace).await {
+                return Ok(None);
+            }
+        }
+        let earlier = deployment.calls().answered.len();
+        if deployment.submit(1).await?.is_some() {
+            return Ok(None);
+        }
+        let is_done = async |pending: &[Reason], quiet| {
+            Ok(!pending.iter().any(|reason| self.judge.is_work(reason))
+                && quiet >= pace.message_pause())
+        };
+        let is_finished = deployment.watch(is_done).await?.is_none();
+        // A queue may drop a message whose ID it has seen before.
+        let has_run = deployment.calls().answered[earlier..]
+            .iter()
+            .any(|call| call.received > 0);
+        if !is_finished || chance == Chance::Redelivery && !has_run {
+            return Ok(None);
+        }
+        let state = deployment
+            .state()
+            .await?
+            .continuing(&observed.recovered.state);
+        Ok(Some(SecondRun { chance, state }))
     }
 
     /// Runs the phases of a test on a started deployment:
@@ -319,6 +403,7 @@ impl<'a> Trial<'a> {
             was_right_at_first,
             is_blocked,
             has_hurried: deployment.has_hurried(),
+            second_run: None,
         })
     }
 

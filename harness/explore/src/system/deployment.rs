@@ -376,6 +376,23 @@ impl Deployment {
         true
     }
 
+    /// Moves the clock of an idle system by `length`, in as few steps as possible. Returns whether it has
+    /// got that far.
+    pub(crate) async fn leap(&self, length: Duration, pace: Pace) -> bool {
+        let is_idle = true;
+        let options = wait_options(Age::Horizon, self.manifest(), pace, is_idle, self.stride);
+        let Some(mut wait) = self.begin(WaitOptions { length, ..options }) else {
+            return false;
+        };
+        wait.rule_out_sweepers();
+        loop {
+            match wait.next().await {
+                Passed::Activity => {}
+                passed => return passed == Passed::End,
+            }
+        }
+    }
+
     /// Waits until the processes have started, and follow their routine.
     pub(crate) async fn wait_until_steady(&self) -> Result<(), RehearsalError> {
         self.watch(async |_, _| Ok(true)).await.map(drop)
@@ -513,6 +530,12 @@ impl Deployment {
     pub(crate) fn abandon(&self, call: CallId) {
         self.rehearsal.timekeeper().abandon(call);
         self.hang.notify_waiters();
+    }
+
+    /// Keeps all jobs in their queues until [`Self::release_deliveries`].
+    pub(crate) fn withhold_deliveries(&self) {
+        // No message has this number, so no submission ends the wait.
+        self.withhold(|withholding| _ = withholding.insert(0));
     }
 
     /// Lets jobs overtake the submissions that are in progress.

@@ -69,7 +69,11 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         plan.replace_body(message(1), damage_field(submit.body.clone(), field));
     }
     // Any other overlap of two jobs would be blamed on the fault.
-    if test.messages == 1 && !test.fault.overlaps() && !test.races_its_repeat() {
+    if test.messages == 1
+        && !test.fault.overlaps()
+        && !test.races_its_repeat()
+        && !test.races_its_job
+    {
         plan.set_delivery_order(DeliveryOrder::Spaced);
     }
     if test.awaits_acknowledgment && test.messages > 1 {
@@ -181,8 +185,13 @@ fn engine_fault(
         reply: point.reply,
         after,
     };
-    // The explorer itself reports a fault that was never triggered.
-    Some(Fault::new(effect, point, MessageFilter::Any, times).with_optional(true))
+    Some(Fault {
+        // `unanswered` is the fault that drops the replies to the retries too.
+        spares_retries: part.fault == FaultKind::LostReply,
+        // The explorer itself reports a fault that was never triggered.
+        optional: true,
+        ..Fault::new(effect, point, MessageFilter::Any, times)
+    })
 }
 
 /// Waits until a process has exited after SIGTERM. Like an orchestrator, kills the process if that
@@ -363,7 +372,7 @@ impl FaultPhase<'_> {
     ) -> Result<Option<Rejection>, RehearsalError> {
         // Another action is meant to come in the middle of the job, as a cancellation does.
         let has_equal_rival =
-            test.fault == FaultKind::Race && test.against.is_none() && !test.races_its_repeat();
+            test.fault == FaultKind::Race && test.against.is_none() && test.messages > 1;
         if !self.has_late_work || !has_equal_rival {
             return Ok(None);
         }
@@ -686,7 +695,7 @@ impl FaultPhase<'_> {
         let second = async {
             let rejection = if test.races_its_repeat() {
                 deployment.repeat().await
-            } else if self.rival_lag.get().is_some() {
+            } else if self.rival_lag.get().is_some() || test.races_its_job {
                 Ok(None)
             } else {
                 deployment.submit(2).await

@@ -30,12 +30,17 @@ impl<W: Write + Send> Annotations<W> {
         for finding in result
             .findings
             .iter()
-            .filter(|finding| finding.verdict != Exit::Passed)
+            .filter(|finding| finding.verdict != Exit::Passed || finding.status.is_none())
         {
+            let level = if finding.verdict == Exit::Passed {
+                "warning"
+            } else {
+                "error"
+            };
             let (file, line) = result.place(finding);
             writeln!(
                 self.writer,
-                "::error file={},line={line},title={}::{}",
+                "::{level} file={},line={line},title={}::{}",
                 escape_property(file),
                 escape_property(&finding.heading()),
                 escape_data(finding.body().trim_end())

@@ -153,9 +153,9 @@ impl Markdown {
 
 fn write_finding(page: &mut String, finding: &FindingReport, with_diagrams: bool) {
     let _ = writeln!(page, "### {}\n", with_code(&capitalize(&finding.heading())));
-    let is_known = finding.verdict == Exit::Passed;
+    let has_passed = finding.verdict == Exit::Passed;
     let body = markdown_block(finding.body().trim_end());
-    if is_known {
+    if has_passed {
         let _ = writeln!(
             page,
             "<details><summary>Details</summary>\n\n{body}\n\n</details>\n"

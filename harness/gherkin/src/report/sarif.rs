@@ -66,10 +66,11 @@ fn finding(finding: &FindingReport, (file, line): (&str, u32)) -> Value {
         .iter()
         .skip(1)
         .map(|related| location(&related.file, json!(related.line)));
+    let fingerprint = [finding.jobs.as_slice(), &finding.state].concat().join(" ");
     json!({
         "ruleId": finding.shape.as_deref().unwrap_or("finding"),
         "level": match finding.verdict {
-            Exit::Passed => "note",
+            Exit::Passed if finding.status.is_some() => "note",
             Exit::Failed => "error",
             _ => "warning",
         },
@@ -77,7 +78,7 @@ fn finding(finding: &FindingReport, (file, line): (&str, u32)) -> Value {
         "locations": [location(file, json!(line))],
         "relatedLocations": related.collect::<Vec<_>>(),
         // An alert stays the same one when its line moves.
-        "partialFingerprints": { "damage/v1": finding.state.join(" ") },
+        "partialFingerprints": { "damage/v1": fingerprint },
     })
 }
 
@@ -99,7 +100,8 @@ mod tests {
     fn a_finding_is_at_its_first_line_and_a_known_one_is_a_note() {
         let diagram = json!({ "participants": [], "events": [] });
         let mut report: FindingReport = serde_json::from_value(json!({
-            "title": "a mail is lost", "verdict": "failed", "owner": "application",
+            "title": "`send` never sends a mail", "severity": "error", "verdict": "failed",
+            "owner": "application", "jobs": ["send"],
             "shape": "two-writes", "state": ["mail/sent"], "details": [], "tests": [0], "rerun": "",
             "locations": [{ "file": "./my shop/a.py", "line": 7 }, { "file": "b.py", "line": 9 }],
             "with_fault": diagram, "without_fault": diagram,
@@ -117,6 +119,8 @@ mod tests {
             ["two-writes", "error"]
         );
         report.verdict = Exit::Passed;
+        assert_eq!(finding(&report, ("a.py", 7))["level"], "warning");
+        report.status = Some("known".to_owned());
         assert_eq!(finding(&report, ("a.py", 7))["level"], "note");
     }
 }

@@ -63,7 +63,7 @@ impl SavedManifest {
             request: head.request.as_ref().map(|request| sample::Request {
                 process: request.process.clone(),
                 method: request.method.clone(),
-                path: "/".to_owned(),
+                path: request.route(),
                 headers: BTreeMap::new(),
                 body: sample::Content::default(),
             }),

@@ -21,11 +21,12 @@ redis:
       shape: acknowledged-too-early
       after: [HDEL, ZREM, basic.ack, DeleteMessage]
       behavior: acknowledges a task before it runs, by default
-      fix: set `task_acks_late = True` and `task_reject_on_worker_lost = True`, and make the task idempotent
+      fix: set `task_acks_late = True` and `task_reject_on_worker_lost = True`; a task can then run twice
     - shape: acknowledged-too-early
       after: [BRPOP]
       behavior: pops a task from Redis before it records the task as unacknowledged
-      fix: no setting closes this short window; use RabbitMQ or SQS as the broker
+      unavoidable: true
+      fix: use RabbitMQ or SQS as the broker
 amqp:
   job_name: *name
   queues:

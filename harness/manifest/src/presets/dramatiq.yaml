@@ -19,7 +19,8 @@ redis:
       expire: redis.call('SREM', key, job); redis.call('RPUSH', 'dramatiq:{queue}.DQ', job)
       expire_on_exit: true
     "{queue}-dead": { sorted_set: "dramatiq:{queue}.XQ" }
-  bookkeeping: ["dramatiq:__heartbeats__"]
+  # Each process keeps its metrics in files that are named after its PID.
+  bookkeeping: ["dramatiq:__heartbeats__", &metrics /tmp/dramatiq-prometheus]
   signs: ["EVAL dramatiq"]
   recovery: 1h
 amqp:
@@ -28,8 +29,10 @@ amqp:
     "{queue}": { dead_letter: "{queue}-dead" }
     "{queue}-delayed": { name: "{queue}.DQ" }
     "{queue}-dead": { name: "{queue}.XQ" }
+  bookkeeping: [*metrics]
   signs: [.DQ, -delayed]
 sqs:
   job_name: *name
   queues:
     "{queue}": {}
+  bookkeeping: [*metrics]

@@ -12,4 +12,5 @@ redis:
     - shape: acknowledged-too-early
       after: [BRPOP, RPOP]
       behavior: removes a task from Redis when it fetches the task
-      fix: no setting closes this window; enqueue unfinished work again from a periodic task
+      unavoidable: true
+      fix: enqueue unfinished work again from a periodic task

@@ -131,8 +131,11 @@ pub struct KnownWindow {
     pub after: Vec<String>,
     /// What the library does, as the rest of a sentence that starts with its name.
     pub behavior: String,
-    /// The instruction that closes the window.
+    /// The instruction that closes the window, or else a way to live with it.
     pub fix: String,
+    /// Whether no setting closes the window. A finding in it is then only a warning.
+    #[serde(default)]
+    pub unavoidable: bool,
 }
 
 /// A common kind of bug. `rehearse explain` has a page for each.
@@ -171,11 +174,13 @@ pub enum Shape {
     StaleArgument,
     /// Two actors wait for each other, and the one that is aborted does not recover.
     Deadlock,
+    /// A reader remembers its position, and passes a row that is committed late.
+    SkippedCommit,
 }
 
 impl Shape {
     /// All shapes, in the order in which `rehearse explain` lists them.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::AcknowledgedTooEarly,
         Self::MarkedTooEarly,
         Self::TwoWrites,
@@ -192,6 +197,7 @@ impl Shape {
         Self::StaleOverwrite,
         Self::StaleArgument,
         Self::Deadlock,
+        Self::SkippedCommit,
     ];
 
     /// Returns the stable ID, such as `not-idempotent`.
@@ -213,6 +219,7 @@ impl Shape {
             Self::StaleOverwrite => "stale-overwrite",
             Self::StaleArgument => "stale-argument",
             Self::Deadlock => "deadlock",
+            Self::SkippedCommit => "skipped-commit",
         }
     }
 }

@@ -17,4 +17,5 @@ redis:
     - shape: acknowledged-too-early
       after: [BRPOP]
       behavior: removes a job from Redis when it fetches the job
+      unavoidable: true
       fix: use `super_fetch` of Sidekiq Pro, or enqueue unfinished work again from a periodic job

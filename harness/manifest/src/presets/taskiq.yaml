@@ -11,4 +11,5 @@ redis:
     - shape: claim-not-released
       after: [XREADGROUP]
       behavior: looks for the tasks of a dead worker only after it has received a new task
-      fix: no setting closes this window; schedule a periodic task, so that the queue is never quiet for long
+      unavoidable: true
+      fix: schedule a periodic task, so that the queue is never quiet for long

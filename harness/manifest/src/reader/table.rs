@@ -273,23 +273,7 @@ impl<'n> Table<'n> {
         let Some(node) = self.get(key) else {
             return Some(self.keys.key(key).default_duration());
         };
-        let (Value::Text(written) | Value::Number(written)) = &node.value else {
-            return wrong_type(cx, node, self.key_path(key), "a duration such as `2s`");
-        };
-        match parse_nonzero(written) {
-            Ok(duration) => Some(duration),
-            Err(error) => {
-                // A YAML number lacks a unit. Report that even for `1_0` or `0x10`, where
-                // `parse_nonzero` may give another error.
-                let number = matches!(node.value, Value::Number(_));
-                let error = if number { DurationError::NoUnit } else { error };
-                let kind = ManifestErrorKind::Duration {
-                    written: written.clone(),
-                    error,
-                };
-                cx.fail(node.span, kind)
-            }
-        }
+        duration(cx, node, self.key_path(key))
     }
 
     /// Reads a required JSON path.
@@ -300,5 +284,30 @@ impl<'n> Table<'n> {
     ) -> Option<Vec<PathStep>> {
         let (written, span) = self.require_text(cx, key)?;
         json_path(cx, span, written)
+    }
+}
+
+/// Reads a duration that is not zero.
+pub(crate) fn duration<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    key_path: String,
+) -> Option<Duration> {
+    let (Value::Text(written) | Value::Number(written)) = &node.value else {
+        return wrong_type(cx, node, key_path, "a duration such as `2s`");
+    };
+    match parse_nonzero(written) {
+        Ok(duration) => Some(duration),
+        Err(error) => {
+            // A YAML number lacks a unit. Report that even for `1_0` or `0x10`, where
+            // `parse_nonzero` may give another error.
+            let number = matches!(node.value, Value::Number(_));
+            let error = if number { DurationError::NoUnit } else { error };
+            let kind = ManifestErrorKind::Duration {
+                written: written.clone(),
+                error,
+            };
+            cx.fail(node.span, kind)
+        }
     }
 }

@@ -1,5 +1,8 @@
 //! Reads `explore`: the accepted differences from the fault-free runs.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use rehearsal_core::state::is_file_address;
 
 use super::command::{Command, CommandKeys, read_command};
@@ -7,8 +10,8 @@ use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
-use crate::reader::table::Table;
-use crate::reader::value::{list, read_each, text};
+use crate::reader::table::{Table, duration};
+use crate::reader::value::{child_path, list, mapping, read_each, text};
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
 use crate::yaml::node::{Node, Value};
@@ -29,6 +32,8 @@ pub struct Explore {
     pub may_do_nothing: Vec<String>,
     /// The application's job types. `None` leaves them to the registry of the worker's library.
     pub jobs: Option<JobList>,
+    /// The time between two scheduled runs, by the name of a kind of message or of a sampled job.
+    pub periodic: BTreeMap<String, Duration>,
 }
 
 /// The source of the names of all job types.
@@ -72,6 +77,13 @@ keys! {
         default: Described("the registry of a Celery or Dramatiq worker"),
         example: "[ship, refund]",
     }
+    /// The kinds of message and the sampled jobs that a schedule submits again with the same arguments,
+    /// each with its period. If a test damages one, its next run gets a chance to repair that.
+    PERIODIC("periodic") {
+        shape: Map(&Text),
+        default: Described("the `beat_schedule` of a Celery worker"),
+        example: "{ purge: 24h }",
+    }
 }
 
 pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Explore> {
@@ -111,7 +123,16 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
         command.reject(cx, &[CommandKeys::INPUTS], "a command under `prepare`");
         read_command(cx, &command, &Placeholders::for_setup(&cx.names)).map(JobList::Command)
     });
+    let periodic = table.if_set(cx, ExploreKeys::PERIODIC, |cx, node, path| {
+        read_each(mapping(cx, node, path)?, |(name, _, period)| {
+            Some((
+                name.to_owned(),
+                duration(cx, period, child_path(path, name))?,
+            ))
+        })
+    });
     Some(Explore {
+        periodic: periodic?.unwrap_or_default(),
         jobs: jobs?,
         allowed: allowed?,
         ignore: ignore?,

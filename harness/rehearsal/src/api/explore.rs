@@ -11,7 +11,7 @@ use rehearsal_gherkin::report::{RerunCommand, describe_errors};
 use rehearsal_gherkin::{Evidence, Project as _, RunEvent, RunInfo, RunOptions, with_shared};
 use rehearsal_run::{Exit, Interrupt};
 use rehearsal_verdict::{
-    Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Rerun, Summary, findings,
+    Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Rerun, Summary,
 };
 
 use super::outcome::Verdict;
@@ -25,6 +25,7 @@ const POINT_VARIABLE: &str = "REHEARSE_POINT";
 /// Selects the tests of an exploration. The defaults are those of `rehearse explore`.
 #[derive(Clone, Debug, Default)]
 #[must_use]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct ExploreOptions {
     faults: Option<Vec<FaultKind>>,
     processes: Vec<String>,
@@ -34,6 +35,7 @@ pub struct ExploreOptions {
     every_time: bool,
     thorough: bool,
     real_time: bool,
+    denies_warnings: bool,
 }
 
 impl ExploreOptions {
@@ -82,6 +84,12 @@ impl ExploreOptions {
     /// Waits for timers instead of skipping idle time, like `--real-time`.
     pub fn real_time(mut self) -> Self {
         self.real_time = true;
+        self
+    }
+
+    /// Fails for a warning as for an error, like `--deny warnings`.
+    pub fn deny_warnings(mut self) -> Self {
+        self.denies_warnings = true;
         self
     }
 
@@ -150,7 +158,7 @@ impl Exploration {
         Verdict::of(self.exit)
     }
 
-    /// Returns the bugs that the tests found, each once. Those of the application come first.
+    /// Returns the bugs that the tests found, each once. Errors come before warnings.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
@@ -211,14 +219,13 @@ impl Exploration {
             .ok()
             .filter(|id| !id.is_empty());
         let (explored, mut evidence) = explore(&suite, &run, options, point.clone(), interrupt);
-        let summary = explored.as_ref().map(|explored| Summary {
-            plan: &explored.plan,
-            outcomes: &explored.outcomes,
-            rerun: Rerun::Test {
+        let summary = explored.as_ref().map(|explored| {
+            let rerun = Rerun::Test {
                 variable: POINT_VARIABLE,
                 command: test_command.to_owned(),
-            },
-            gate: None,
+            };
+            Summary::new(&explored.plan, &explored.outcomes, rerun)
+                .with_denied_warnings(options.denies_warnings)
         });
         // Save the results, and build the summary: `text` describes the tests, and `lines` has the
         // notes and problems that follow it.
@@ -255,14 +262,9 @@ impl Exploration {
             lines.extend(describe_errors(reports.errors()));
             Exit::HarnessError
         };
-        let explored = explored.map(|explored| {
-            (
-                findings(&explored.plan, &explored.outcomes),
-                explored.outcomes,
-                explored.plan.coverage,
-            )
-        });
-        let (findings, tests, coverage) = explored.unwrap_or_default();
+        let findings = summary.map(Summary::into_findings).unwrap_or_default();
+        let explored = explored.map(|explored| (explored.outcomes, explored.plan.coverage));
+        let (tests, coverage) = explored.unwrap_or_default();
         Self {
             exit,
             findings,

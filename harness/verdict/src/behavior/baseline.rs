@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::state::is_file_address;
 use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{Dependency, Manifest, nearest};
@@ -526,7 +527,13 @@ fn queue_bookkeeping(
             (true, _) => format!("{name}:"),
             (false, _) => format!("{name}/"),
         };
-        addresses.extend(own.iter().map(|address| format!("{prefix}{address}")));
+        addresses.extend(own.into_iter().map(|address| {
+            if is_file_address(&address) {
+                address
+            } else {
+                format!("{prefix}{address}")
+            }
+        }));
     }
     addresses
 }

@@ -4,11 +4,13 @@ pub mod baseline;
 pub mod sweepers;
 pub mod workload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rehearsal_core::evidence::FileAccess;
-use rehearsal_manifest::{Manifest, Submit};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_manifest::{Manifest, Submit, nearest};
 
 use self::baseline::Baseline;
 use self::workload::Workload;
@@ -33,6 +35,9 @@ pub struct Behavior {
     pub(crate) manifest: Arc<Manifest>,
     pub(crate) request: Request,
     pub(crate) routine: Arc<Routine>,
+    /// See the same fields of [`FirstControls`](crate::recording::control::FirstControls).
+    timer_calls: BTreeSet<NormalizedCall>,
+    periods: BTreeMap<String, Duration>,
     pub baseline: Baseline,
     /// The calls of each kind of message that is tested.
     pub flows: Vec<Flow>,
@@ -55,6 +60,8 @@ impl Behavior {
             manifest: Arc::clone(manifest),
             request: request.clone(),
             routine: Arc::clone(&recording.first.routine),
+            timer_calls: recording.first.timer_calls.clone(),
+            periods: recording.first.periods.clone(),
             baseline,
             flows: Vec::new(),
             equivalent_kinds: Vec::new(),
@@ -73,6 +80,7 @@ impl Behavior {
             return Err(JudgeError::unknown_job(name.clone(), kinds));
         }
         behavior.flows = flows;
+        behavior.check_periodic(&recording.first.registered_jobs)?;
         behavior.equivalent_kinds = merge_kinds(manifest, &mut behavior.flows);
         for (load, workload) in &behavior.baseline.workloads {
             if behavior.flows.iter().any(|flow| flow.kind == load.kind) {
@@ -86,6 +94,32 @@ impl Behavior {
             }
         }
         Ok(behavior)
+    }
+
+    /// Fails if `explore.periodic` names neither a kind of message nor a job.
+    fn check_periodic(&self, registered: &BTreeSet<String>) -> Result<(), JudgeError> {
+        let manifest = &*self.manifest;
+        let kinds = manifest.messages.kinds.keys();
+        let jobs = kinds
+            .clone()
+            .filter_map(|kind| job_of(manifest, Some(kind)));
+        let known: BTreeSet<&str> = kinds
+            .chain(jobs)
+            .chain(registered)
+            .map(String::as_str)
+            .collect();
+        match manifest
+            .explore
+            .periodic
+            .keys()
+            .find(|name| !known.contains(name.as_str()))
+        {
+            Some(name) => Err(JudgeError::UnknownPeriodic {
+                name: name.clone(),
+                nearest: nearest(name, known),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// Returns the loads with several messages. These make other calls if they arrive at once, so each
@@ -166,7 +200,9 @@ impl Behavior {
         plan.add_startup_races(scope, &baseline.startup);
         // The planners of the other faults give their own reasons.
         plan.explain_untested(&request.fault_kinds, |_| Gap::NoConflict);
-        if request.takes_shortcuts() && !request.each_call {
+        if !request.only.is_empty() {
+            plan.tests.retain(|test| request.only.contains(&test.key()));
+        } else if request.takes_shortcuts() && !request.each_call {
             selection::reduce(&mut plan);
             plan.explain_untested(&request.fault_kinds, Gap::LeftOut);
         }
@@ -219,6 +255,24 @@ impl Behavior {
         coverage
     }
 
+    /// Returns the time between two scheduled submissions of `kind`, if it is periodic.
+    pub(crate) fn period_of(&self, kind: Option<&String>) -> Option<Duration> {
+        let manifest = &*self.manifest;
+        let own = kind.or(manifest.messages.kinds.keys().next());
+        // A request that leads to a periodic job is not sent again by a schedule.
+        let job = job_of(manifest, kind).filter(|_| {
+            manifest
+                .messages
+                .submit_of(kind.map(String::as_str))
+                .is_direct()
+        });
+        let declared = own
+            .into_iter()
+            .chain(job)
+            .find_map(|name| manifest.explore.periodic.get(name));
+        declared.or_else(|| self.periods.get(kind?)).copied()
+    }
+
     pub fn flow_of(&self, kind: Option<&String>) -> &Flow {
         let flow = self.flows.iter().find(|flow| flow.kind.as_ref() == kind);
         flow.expect("each kind that is tested has a flow")
@@ -244,7 +298,12 @@ impl Behavior {
             trace
         };
         // A test can rely only on the points that both fault-free runs have reached.
-        trace(0).intersect(&trace(1))
+        let mut trace = trace(0).intersect(&trace(1));
+        // The time of day decides which run meets a timer.
+        trace
+            .irregular
+            .retain(|point| !self.timer_calls.contains(&point.call));
+        trace
     }
 
     /// Returns the flow of each kind of message, which is the same in all workloads of that kind.

@@ -4,6 +4,7 @@
 //! a test needs it. Its result then applies to all tests.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use rehearsal_manifest::Manifest;
 
@@ -77,6 +78,10 @@ pub struct Workload {
     with_follow_up: Derived<Box<Self>>,
     /// The state after the message has been submitted twice.
     twice: Derived<Expected>,
+    /// The state after the next scheduled run of a periodic job.
+    next_run: Derived<Expected>,
+    /// In a race: the state if the jobs run only after both requests.
+    queued_jobs: Derived<Expected>,
     /// For each [`Age`], what changes in that time even without a fault.
     drift: [Derived<Drift>; 2],
     /// Whether the last message is a follow-up message.
@@ -104,6 +109,8 @@ impl Workload {
             refined: Derived::default(),
             with_follow_up: Derived::default(),
             twice: Derived::default(),
+            next_run: Derived::default(),
+            queued_jobs: Derived::default(),
             drift: Default::default(),
             has_follow_up: false,
         })
@@ -172,6 +179,19 @@ impl Workload {
             }
             self.expected_of(control)
         })
+    }
+
+    /// Returns the state after the only message has been submitted again, `interval` later. The interval
+    /// of a workload is always the same.
+    pub(crate) fn after_next_run(&self, interval: Duration) -> Result<&Expected, Unavailable> {
+        let derive = || self.expected_of(self.pair(Purpose::NextRun(interval), &[1, 1]));
+        self.next_run.get_or_derive(derive)
+    }
+
+    /// Returns the state of a race whose two requests are both answered before any job runs.
+    pub(crate) fn with_queued_jobs(&self) -> Result<&Expected, Unavailable> {
+        let derive = || self.expected_of(self.pair(Purpose::QueuedJobs, &self.orders[0]));
+        self.queued_jobs.get_or_derive(derive)
     }
 
     /// Returns what time alone changes, as far as [`Self::learn_drift`] has found out.

@@ -30,6 +30,19 @@ pub struct Difference {
     /// The entries of `explore.ignore` that would accept the difference. Empty if the difference
     /// cannot be bookkeeping.
     pub ignore: Vec<String>,
+    /// What else is known about a record that only the test has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extra: Option<Extra>,
+}
+
+/// A special kind of record that the fault-free runs do not end with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Extra {
+    /// It was there before the work, which should have deleted it.
+    Undeleted,
+    /// It is a new file or object whose name occurs in no other record.
+    Orphan,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -122,6 +135,7 @@ impl Difference {
             record: shorten(record),
             changes: Vec::new(),
             ignore: may_be_bookkeeping.then_some(address).into_iter().collect(),
+            extra: None,
         }
     }
 
@@ -254,6 +268,13 @@ impl fmt::Display for Change {
     }
 }
 
+impl Expectation {
+    /// Returns whether this is the current time, without an offset.
+    pub(crate) fn is_now(&self) -> bool {
+        matches!(self, Self::Time { form, .. } if form == super::pattern::NOW)
+    }
+}
+
 impl fmt::Display for Expectation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -295,7 +316,7 @@ pub(crate) fn describe_all(differences: &[Difference]) -> Vec<String> {
     shown.map(ToString::to_string).chain(more).collect()
 }
 
-/// Returns the manifest lines that accept `differences`, if all of them look like bookkeeping.
+/// Returns the manifest line that accepts `differences`, if all of them look like bookkeeping.
 pub(crate) fn ignore_hint(differences: &[Difference]) -> Option<String> {
     let is_bookkeeping = |difference: &Difference| {
         !difference.ignore.is_empty()
@@ -307,24 +328,31 @@ pub(crate) fn ignore_hint(differences: &[Difference]) -> Option<String> {
     if differences.is_empty() || !differences.iter().all(is_bookkeeping) {
         return None;
     }
-    let entries: BTreeSet<&String> = differences
-        .iter()
-        .flat_map(|difference| &difference.ignore)
-        .collect();
-    let quote = |entry: &&String| {
+    Some(ignore_line(
+        differences
+            .iter()
+            .flat_map(|difference| &difference.ignore)
+            .collect(),
+    ))
+}
+
+/// Returns the advice to ignore these addresses.
+pub(crate) fn ignore_line(entries: BTreeSet<&String>) -> String {
+    let quote = |entry: &String| {
         if entry
             .chars()
             .all(|c| c.is_alphanumeric() || "_./".contains(c))
         {
-            (*entry).clone()
+            entry.clone()
         } else {
             Value::from(entry.as_str()).to_string()
         }
     };
-    Some(format!(
-        "if this is only bookkeeping, add it to the manifest:\n  explore:\n    ignore: [{}]",
-        entries.iter().map(quote).collect::<Vec<_>>().join(", ")
-    ))
+    let entries: Vec<String> = entries.into_iter().map(quote).collect();
+    format!(
+        "if this is only a log, add `explore: {{ ignore: [{}] }}` to the manifest",
+        entries.join(", ")
+    )
 }
 
 fn shorten(text: &str) -> String {

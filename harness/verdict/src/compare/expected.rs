@@ -11,7 +11,7 @@ use std::sync::Arc;
 use rehearsal_core::state::StoreKind;
 use serde_json::Value;
 
-use super::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
+use super::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
 use super::filter::{Filter, skeleton_address};
 use super::item::{Item, Period, State, StoreId, subtract, text};
 use super::pattern::{Bindings, Part, Pattern, bare_id, parse_time, words};
@@ -234,6 +234,15 @@ impl Expected {
         // Step 2: match the items with the templates, and then the keys that expire.
         let matching = Matching::solve(templates, &items, period);
         let (mut differences, extra) = self.differences(&matching, actual);
+        for (item, difference) in extra.iter().rev().zip(differences.iter_mut().rev()) {
+            difference.extra = match difference.kind {
+                DifferenceKind::Changed => None,
+                _ if unconsumed.contains(item) => Some(Extra::Undeleted),
+                _ => self
+                    .is_orphan(item, &extra, actual)
+                    .then_some(Extra::Orphan),
+            };
+        }
         let expiring = self.filter.apply(&actual.expiring, period);
         let (notes, extra_keys) = match &self.expiring {
             Some(templates) => {
@@ -319,6 +328,41 @@ impl Expected {
         };
         differences.splice(0..0, missing.into_iter().map(describe));
         (differences, extra)
+    }
+
+    /// Returns whether `item` belongs to a whole new file or object that nothing refers to. `extra` has all
+    /// items that match no template.
+    fn is_orphan(&self, item: &Item, extra: &[&Item], actual: &State) -> bool {
+        let is_stored = matches!(item.store.kind, StoreKind::Files | StoreKind::Objects);
+        let Some(path) = item.leaves.get("path").filter(|_| is_stored) else {
+            return false;
+        };
+        let is_in_it =
+            |other: &Item| other.store == item.store && other.leaves.get("path") == Some(path);
+        let size = actual.items.iter().filter(|other| is_in_it(other)).count();
+        let path = text(path);
+        let name = path.rsplit('/').next().unwrap_or_default();
+        // A row may have the name without its extension.
+        let stem = name.split_once('.').map_or(name, |(stem, _)| stem);
+        let stem = if stem.is_empty() { name } else { stem };
+        let mut others = actual
+            .items
+            .iter()
+            .filter(|other| other.store.kind != item.store.kind);
+        size <= extra.iter().filter(|other| is_in_it(other)).count()
+            && !self
+                .filter
+                .idle()
+                .iter()
+                .chain(&actual.initial)
+                .chain(&actual.removed)
+                .any(is_in_it)
+            && !others.any(|other| {
+                other
+                    .leaves
+                    .values()
+                    .any(|value| text(value).contains(stem))
+            })
     }
 
     /// Returns whether the fault-free runs give an expiry to the key of `item`, and `actual` does not.

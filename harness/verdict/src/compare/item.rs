@@ -164,6 +164,15 @@ impl State {
         self.items.len()
     }
 
+    /// Returns this state with the initial records of an `earlier` one from the same test.
+    #[must_use]
+    pub fn continuing(self, earlier: &Self) -> Self {
+        Self {
+            initial: earlier.initial.clone(),
+            ..self
+        }
+    }
+
     /// Flattens `stores`, which were read at `now` from a deployment that started at `started`.
     pub fn new(stores: Vec<Store>, started: SystemTime, now: SystemTime) -> Self {
         let mut state = Self {

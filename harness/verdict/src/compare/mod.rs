@@ -15,8 +15,8 @@ mod filter;
 mod item;
 mod pattern;
 
-pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
-pub(crate) use self::difference::{describe_all, ignore_hint, looks_like_bookkeeping};
+pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
+pub(crate) use self::difference::{describe_all, ignore_hint, ignore_line, looks_like_bookkeeping};
 pub use self::expected::Comparison;
 pub(crate) use self::expected::Expected;
 pub(crate) use self::files::FileBookkeeping;

@@ -18,6 +18,9 @@ const URL_TIME: &str =
     r"\d{4}-\d\d-\d\d(?:T|\+|%20)\d\d(?:%3[Aa]\d\d){2}(?:\.\d+)?(?:Z|(?:%2[Bb]|-)\d\d%3[Aa]\d\d)?";
 const HTTP_TIME: &str = r"\w{3}, \d\d? \w{3} \d{4} \d\d:\d\d:\d\d (?:GMT|[+-]\d{4})";
 const UUID: &str = r"[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}";
+/// Describes a time that has no offset from the clock.
+pub(super) const NOW: &str = "<now>";
+
 /// One character as a URL or a string literal escapes it. It is not part of the word after it.
 const ESCAPE: &str = r"%[[:xdigit:]]{2}|\\u[[:xdigit:]]{4}|\\[nrt]";
 
@@ -172,7 +175,7 @@ impl Pattern {
         let describe = |part: &Part| match part {
             Part::Literal(text) => text.clone(),
             Part::Variable(_) => "<generated>".to_owned(),
-            Part::Time { offset, .. } if offset.contains(&0.0) => "<now>".to_owned(),
+            Part::Time { offset, .. } if offset.contains(&0.0) => NOW.to_owned(),
             Part::Time { offset, .. } => {
                 format!("<now {:+.0} s>", offset.start().midpoint(*offset.end()))
             }

@@ -3,10 +3,9 @@
 //! The calls at which a fault causes the damage are not part of its identity, because their names
 //! change with ordinary edits.
 //!
-//! Consecutive tests with the same damage form a `Window`. An `Extent` sums up the windows of one
-//! kind of damage under one kind of fault.
+//! Consecutive tests with the same damage form a `Window`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -18,10 +17,10 @@ use serde::Deserialize;
 
 use crate::compare::{Difference, Direction, REPLIES};
 use crate::judge::classify::mark_of;
-use crate::model::fault_kind::FaultKind;
-use crate::model::flow::{Flow, FlowCall, short_name};
+use crate::model::fault_kind::{FaultClass, FaultKind};
+use crate::model::flow::{Flow, FlowCall};
 use crate::model::mark::Mark;
-use crate::model::outcome::{FollowUp, Outcome, ReasonId};
+use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
 use crate::model::point::TestCase;
 
 /// Matches the name or the key of a message.
@@ -29,7 +28,7 @@ static MESSAGE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\b(key-of-)?M\d+\b").expect("the regex is valid"));
 
 /// One kind of damage to one part of the state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DamageKey {
     /// The process at whose calls the fault is injected, or the dependency that is restarted.
     pub process: String,
@@ -41,7 +40,7 @@ pub struct DamageKey {
 }
 
 /// The thing that shows damage. Accepted files and scenarios name it as `Display` does.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(from = "String")]
 pub enum Damaged {
     /// A rule, or unfinished work. It is written as its ID in parentheses.
@@ -91,36 +90,20 @@ pub(crate) struct Window<'a> {
     pub(crate) trigger: Trigger,
     /// The tests, in plan order. There is at least one.
     pub(crate) tests: Vec<&'a Outcome>,
-    /// See [`Extent::amount`].
+    /// The largest number of records, or of repeats of a change to a number, in one test.
     pub(crate) amount: u32,
     /// The [positions](Flow::position) of the faults, if the first is in the flow.
     pub(crate) positions: Option<RangeInclusive<usize>>,
 }
 
-/// The faults of a test, without the calls at which they are injected.
+/// The faults of a test or their classes, without the calls at which they are injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) struct Trigger {
-    pub(crate) fault: FaultKind,
+#[serde(try_from = "String", bound = "F: FromStr<Err = String>")]
+pub(crate) struct Trigger<F = FaultKind> {
+    pub(crate) fault: F,
     /// The second fault of a pair.
-    pub(crate) then: Option<FaultKind>,
+    pub(crate) then: Option<F>,
     pub(crate) every: bool,
-}
-
-/// The size of some damage under one [`Trigger`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Extent {
-    /// The largest number of records, or of repeats of a change to a number, in one test.
-    pub(crate) amount: u32,
-    /// The number of separate runs of consecutive crash points at which the fault causes the damage.
-    pub(crate) windows: u32,
-    /// The names of the calls that open and close the windows of a kill.
-    #[serde(default)]
-    pub(crate) bounds: BTreeSet<String>,
-    /// The names of the durable calls inside those windows. Several calls can have the same name.
-    #[serde(default)]
-    pub(crate) inside: Vec<String>,
 }
 
 /// Returns the windows of `flow`'s kind of message in `outcomes`, which are in plan order.
@@ -143,18 +126,24 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
                 outcome.test.site.owner(),
                 &outcome.test.against,
                 outcome.test.races_its_repeat(),
+                outcome.test.races_its_job,
                 outcome.test.awaits_acknowledgment,
             ))
             .or_default();
         // Close the windows whose damage this test does not show. An inconclusive test closes none.
         // Pairs are tested in random order, so they have no neighbors and form one window.
         if outcome.mark != Mark::Inconclusive && trigger.then.is_none() {
-            // The same damage has another cause if it hits the next message, or if the job never ends.
+            // The same damage has another cause if it hits the next message, if the job never ends, if
+            // its library has dropped it, or if another run of it has another result.
             let circumstances = |outcome: &Outcome| {
-                (
+                let chance = outcome.second_chance.as_ref();
+                [
                     outcome.follow_up == Some(FollowUp::Failed),
                     outcome.mark == Mark::Stuck,
-                )
+                    flow.unrecorded_delivery(&outcome.sequence).is_some(),
+                    chance.is_some_and(SecondChance::is_in_vain),
+                    matches!(chance, Some(SecondChance::RepairedByNextRun(_))),
+                ]
             };
             open.retain(|key, at| {
                 damage.contains_key(key)
@@ -188,42 +177,6 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
         }
     }
     windows
-}
-
-/// Returns how much of each kind of damage each kind of fault causes.
-pub(crate) fn extents(
-    flows: &[Flow],
-    outcomes: &[Outcome],
-) -> BTreeMap<DamageKey, BTreeMap<Trigger, Extent>> {
-    let mut all: BTreeMap<DamageKey, BTreeMap<Trigger, Extent>> = BTreeMap::new();
-    let windows = flows.iter().flat_map(|flow| {
-        windows(flow, outcomes)
-            .into_iter()
-            .map(move |window| (flow, window))
-    });
-    for (flow, window) in windows {
-        let faults = all.entry(window.key.clone()).or_default();
-        let extent = faults.entry(window.trigger).or_default();
-        extent.amount = extent.amount.max(window.amount);
-        extent.windows += 1;
-        // Only a kill stops exactly at its call. After an error, the window of a job that is
-        // retried as a whole ends with its last call, whichever that is.
-        let is_exact = window.trigger.fault == FaultKind::Kill
-            && window.example().test.messages == 1
-            && window.key.kind != Mark::Inconclusive;
-        if let Some(positions) = window.positions.as_ref()
-            && is_exact
-        {
-            let name = |effect: &FlowCall| short_name(&effect.call.masked());
-            let effects = flow.effects(&window.key.process);
-            let inside = &effects[*positions.start()..*positions.end()];
-            extent.inside.extend(inside.iter().copied().map(name));
-            extent
-                .bounds
-                .extend(window.bounds(flow).into_iter().flatten().map(name));
-        }
-    }
-    all
 }
 
 /// Returns the damage in one test, each kind with its amount. It is empty if the test passed or had
@@ -260,7 +213,7 @@ pub fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
     all
 }
 
-fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)> {
+pub(crate) fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)> {
     // An address can contain a secret, and the accepted findings are committed.
     let at = |address: &str| Damaged::from(redactor().stable(address).into_owned());
     if difference.changes.is_empty() {
@@ -339,10 +292,10 @@ impl fmt::Display for DamageKey {
     }
 }
 
-impl Trigger {
-    const EVERY: &str = " every time";
-    const THEN: &str = " then ";
+const EVERY: &str = " every time";
+const THEN: &str = " then ";
 
+impl Trigger {
     pub(crate) fn of(test: &TestCase) -> Self {
         Self {
             fault: test.fault,
@@ -350,26 +303,34 @@ impl Trigger {
             every: test.every,
         }
     }
-}
 
-impl fmt::Display for Trigger {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.fault)?;
-        if let Some(then) = self.then {
-            write!(f, "{}{then}", Self::THEN)?;
+    pub(crate) fn class(self) -> Trigger<FaultClass> {
+        Trigger {
+            fault: self.fault.class(),
+            then: self.then.map(FaultKind::class),
+            every: self.every,
         }
-        f.write_str(if self.every { Self::EVERY } else { "" })
     }
 }
 
-impl TryFrom<String> for Trigger {
+impl<F: fmt::Display> fmt::Display for Trigger<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.fault)?;
+        if let Some(then) = &self.then {
+            write!(f, "{THEN}{then}")?;
+        }
+        f.write_str(if self.every { EVERY } else { "" })
+    }
+}
+
+impl<F: FromStr<Err = String>> TryFrom<String> for Trigger<F> {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let once = text.strip_suffix(Self::EVERY);
+        let once = text.strip_suffix(EVERY);
         let faults = once.unwrap_or(&text);
-        let (fault, then) = match faults.split_once(Self::THEN) {
-            Some((first, second)) => (first, Some(FaultKind::from_str(second)?)),
+        let (fault, then) = match faults.split_once(THEN) {
+            Some((first, second)) => (first, Some(second.parse()?)),
             None => (faults, None),
         };
         Ok(Self {
@@ -389,23 +350,18 @@ mod tests {
     use crate::model::fault_kind::FaultKind::{Kill, Rejected, Unavailable};
     use crate::model::outcome::MarkReason;
 
-    /// Lists each kind of damage with its amount and number of windows under each fault.
+    /// Lists each window with its damage, its fault and its amount.
     fn describe(outcomes: &[Outcome]) -> Vec<String> {
-        let describe = |(key, faults): (DamageKey, BTreeMap<Trigger, Extent>)| {
-            let faults = faults.iter();
-            let faults = faults
-                .map(|(fault, extent)| format!("{fault} {}/{}", extent.amount, extent.windows));
-            format!(
-                "{} {}: {}",
-                key.kind,
-                key.state,
-                faults.collect::<Vec<_>>().join(", ")
-            )
-        };
-        extents(&[Flow::default()], outcomes)
-            .into_iter()
-            .map(describe)
-            .collect()
+        let mut windows = windows(&Flow::default(), outcomes);
+        windows.sort_by_key(|window| window.key.clone());
+        let describe =
+            |Window {
+                 key,
+                 trigger,
+                 amount,
+                 ..
+             }| format!("{} {}: {trigger} {amount}", key.kind, key.state);
+        windows.into_iter().map(describe).collect()
     }
 
     #[test]
@@ -425,9 +381,9 @@ mod tests {
             ),
         ];
         let expected = [
-            "duplicated charges: kill 1/1",
-            "lost mail: rejected 1/1",
-            "duplicated mail: kill 2/1",
+            "duplicated charges: kill 1",
+            "lost mail: rejected 1",
+            "duplicated mail: kill 2",
         ];
         assert_eq!(describe(&outcomes), expected);
     }
@@ -467,8 +423,8 @@ mod tests {
             change("tags[0]", Direction::Unknown, 1),
         ];
         let expected = [
-            "duplicated accounts.balance: kill 2/1",
-            "wrong state accounts.tags: kill 1/1",
+            "duplicated accounts.balance: kill 2",
+            "wrong state accounts.tags: kill 1",
         ];
         assert_eq!(describe(&[changed]), expected);
     }
@@ -478,7 +434,7 @@ mod tests {
         let mut stuck = outcome(Kill, "a", &[]);
         stuck.mark = Mark::Stuck;
         stuck.reasons = vec![MarkReason::new(ReasonId::CannotStart, "")];
-        assert_eq!(describe(&[stuck]), ["stuck (cannot-start): kill 1/1"]);
+        assert_eq!(describe(&[stuck]), ["stuck (cannot-start): kill 1"]);
     }
 
     #[test]
@@ -493,8 +449,8 @@ mod tests {
             ..outcome(Kill, "a", &[(Missing, "mail")])
         };
         let expected = [
-            "inconclusive mail: kill 1/1",
-            "duplicated mail: unavailable 1/1",
+            "inconclusive mail: kill 1",
+            "duplicated mail: unavailable 1",
         ];
         assert_eq!(describe(&[twice, waiting]), expected);
     }
@@ -503,11 +459,11 @@ mod tests {
     fn trigger_survives_its_text() {
         for text in ["kill", "lost-reply every time", "kill then rejected"] {
             assert_eq!(
-                Trigger::try_from(text.to_owned()).unwrap().to_string(),
+                <Trigger>::try_from(text.to_owned()).unwrap().to_string(),
                 text
             );
         }
-        assert!(Trigger::try_from("kill then nothing".to_owned()).is_err());
+        assert!(<Trigger>::try_from("kill then nothing".to_owned()).is_err());
     }
 
     #[test]

@@ -10,5 +10,6 @@ pub(crate) mod doomed;
 pub mod outcome;
 pub mod retry;
 pub(crate) mod retry_traces;
+mod second_chance;
 pub mod standing;
 pub mod test;

@@ -80,7 +80,9 @@ pub fn of_judgment(
         test: test.clone(),
         mark: if is_missed { Mark::Inconclusive } else { mark },
         reasons: result.assessment.reasons().to_vec(),
+        is_untouched: result.comparison.is_untouched,
         differences: result.comparison.differences,
+        second_chance: result.second_chance,
         notes,
         follow_up: result.follow_up,
         recovery: result.recovery.filter(|_| has_passed),
@@ -106,6 +108,7 @@ fn next_faults(behavior: &Behavior, test: &TestCase, recovery: &Trace) -> Vec<(b
     let has_pairs = behavior.request.pairs.is_some()
         && test.then.is_none()
         && !test.races_its_repeat()
+        && !test.races_its_job
         && !test.fault.dooms_job()
         && test
             .site

@@ -7,7 +7,7 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::short_list;
 
 use crate::behavior::workload::Workload;
-use crate::compare::{Comparison, Difference, Direction, Expected, State};
+use crate::compare::{Comparison, Difference, DifferenceKind, Direction, Expected, State};
 use crate::judge::classify::{drop_repeats, keep_only_duplicates};
 use crate::judge::doomed::Doomed;
 use crate::judge::retry_traces::RetryTraces;
@@ -25,8 +25,8 @@ pub struct Standing<'a> {
     pub(crate) workload: &'a Workload,
     pub(crate) settled: &'a Settled,
     pub(crate) allowances: Allowances<'a>,
-    /// The state after two whole submissions, if that is correct too.
-    twice: Option<&'a Expected>,
+    /// Another state that is correct for this test, such as that of two whole submissions.
+    alternative: Option<&'a Expected>,
     /// Whether the test is a race in which no call fails and no process dies.
     only_holds_calls: bool,
     comparison: OnceCell<Comparison>,
@@ -46,6 +46,8 @@ pub(crate) struct Allowances<'a> {
     /// The held call, if it has changed anything.
     pub(crate) held_write: Option<NormalizedCall>,
     pub(crate) traces: Option<RetryTraces<'a>>,
+    /// The queues whose messages are jobs that still wait. Giving up on one job does not excuse another.
+    pub(crate) job_queues: Vec<String>,
 }
 
 impl Allowances<'_> {
@@ -53,6 +55,15 @@ impl Allowances<'_> {
     /// Those are allowed for a doomed job only if it has recorded its failure.
     pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
         drop_repeats(comparison, &self.repeats);
+        let is_waiting = |difference: &mut Difference| {
+            difference.kind == DifferenceKind::Unexpected
+                && self.job_queues.contains(&difference.store)
+        };
+        let gives_up = self.doomed.is_some() || self.excuse.is_some();
+        let waiting: Vec<_> = comparison
+            .differences
+            .extract_if(.., |difference| gives_up && is_waiting(difference))
+            .collect();
         let is_handled = self
             .doomed
             .as_ref()
@@ -60,6 +71,7 @@ impl Allowances<'_> {
         if self.excuse.is_some() {
             keep_only_duplicates(comparison);
         }
+        comparison.differences.extend(waiting);
         if self.is_queued_hold {
             keep_overwrites(&mut comparison.differences, self.held_write.as_ref());
         }
@@ -82,7 +94,7 @@ impl<'a> Standing<'a> {
             workload,
             settled,
             allowances,
-            twice: None,
+            alternative: None,
             only_holds_calls,
             comparison: OnceCell::new(),
         }
@@ -93,9 +105,9 @@ impl<'a> Standing<'a> {
             .get_or_init(|| self.compare_after(&self.settled.state, &self.settled.waits))
     }
 
-    /// Also accepts the state of two whole submissions.
-    pub(super) fn accept(&mut self, twice: &'a Expected) {
-        self.twice = Some(twice);
+    /// Also accepts the `alternative` state.
+    pub(super) fn accept(&mut self, alternative: &'a Expected) {
+        self.alternative = Some(alternative);
         self.comparison.take();
     }
 
@@ -162,13 +174,13 @@ impl<'a> Standing<'a> {
     }
 
     /// Compares `state` and applies the allowances, but ignores the waits. A state that equals
-    /// `twice` is correct too.
+    /// the alternative is correct too.
     fn compare_as_is(&self, state: &State) -> Comparison {
         let mut comparison = self.workload.compare(state);
-        if let Some(twice) = self.twice.map(|expected| expected.compare(state))
-            && twice.differences.is_empty()
+        if let Some(other) = self.alternative.map(|expected| expected.compare(state))
+            && other.differences.is_empty()
         {
-            return twice;
+            return other;
         }
         comparison.expiry.take_if(|_| self.only_holds_calls);
         self.allowances.apply(&mut comparison);

@@ -12,24 +12,25 @@ use rehearsal_manifest::Manifest;
 
 use crate::behavior::Behavior;
 use crate::behavior::workload::Workload;
-use crate::compare::{Comparison, Difference, DifferenceKind, State};
+use crate::compare::{Comparison, Difference, DifferenceKind, REPLIES, State};
 use crate::judge::classify::{Assessment, Observation};
 use crate::judge::confirm::Shortcut;
 use crate::judge::doomed::{Doomed, Writes, excuse_missing_terminal_state};
 use crate::judge::retry_traces::RetryTraces;
+use crate::judge::second_chance::{self, Schedule};
 use crate::judge::standing::{Allowances, Standing};
 use crate::model::error::JudgeError;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{Event, Flow, FlowCall};
 use crate::model::mark::Mark;
-use crate::model::outcome::{FollowUp, ReasonId};
+use crate::model::outcome::{FollowUp, ReasonId, SecondChance};
 use crate::model::point::{Load, Phase, TestCase};
 use crate::model::trace::{Span, Trace};
 use crate::plan::race::is_queued_hold;
 use crate::recording::control::{Control, Unavailable};
-use crate::recording::test::{Circumstances, Observed, Settled, TestRun};
+use crate::recording::test::{Chance, Circumstances, Observed, Settled, TestRun};
 use crate::timing::finish::{WaitEnd, is_only_delayed, is_unusual_work};
-use crate::timing::horizon::{Age, drop_unawaited_work};
+use crate::timing::horizon::{Age, drop_unawaited_work, horizon};
 
 /// What the judge needs before it can decide. The caller records that, and asks again.
 #[derive(Debug)]
@@ -63,6 +64,7 @@ pub struct Judgment {
     /// Whether every fault was triggered.
     pub(crate) is_reached: bool,
     pub(crate) follow_up: Option<FollowUp>,
+    pub(crate) second_chance: Option<SecondChance>,
     /// The time from the first fault to the end of the work.
     pub(crate) recovery: Option<Duration>,
     pub shortcut: Shortcut,
@@ -253,6 +255,7 @@ impl<'a> Judge<'a> {
                 .assessment
                 .add(Mark::Error, ReasonId::RehearsalFailed, text);
         }
+        self.allow_early_request(&mut standings.recovered)?;
         let lacks_follow_up = with_follow_up.is_some() && observed.follow_up.is_none();
         if let Some(age) = self.missing_time(observed, standings.decisive(), lacks_follow_up)
             && !run.is_out_of_time
@@ -273,7 +276,10 @@ impl<'a> Judge<'a> {
         let routine = &*self.behavior.routine;
         let generated = &self.behavior.baseline.generated_names;
         result.trace = Trace::new(calls, routine, generated, span);
-        self.assess(observed, &standings, result);
+        let mut comparison = standings.decisive().compare().clone();
+        result.second_chance =
+            self.judge_second_run(observed, &standings.recovered, &mut comparison)?;
+        self.assess(observed, &standings, comparison, result);
         result.notes.extend(self.late_kill(observed, calls));
         note_incidents(run, observed.began(), self.workload.load.is_race, result);
         let work = &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
@@ -373,6 +379,72 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
+    /// Accepts a request that a serial run refuses only because the job of the first request has run by
+    /// then. A client cannot know how long that job waits. The rest of the state must be serial.
+    fn allow_early_request<'s>(&'s self, recovered: &mut Standing<'s>) -> Result<(), Need> {
+        let differences = &recovered.compare().differences;
+        let is_accepted = |difference: &Difference| {
+            difference.store == REPLIES && difference.kind == DifferenceKind::Missing
+        };
+        if !differences.is_empty()
+            && differences.iter().all(is_accepted)
+            && self.flow.calls.iter().any(|call| call.kind.is_delivery())
+            && let Ok(queued) = available(self.workload.with_queued_jobs())?
+        {
+            recovered.accept(queued);
+        }
+        Ok(())
+    }
+
+    /// Returns how the job runs once more if the test ends with `differences`.
+    pub fn second_chance(&self, differences: &[Difference]) -> Option<Chance> {
+        let kind = self.workload.load.kind.as_ref();
+        let schedule = Schedule {
+            period: self.behavior.period_of(kind),
+            is_direct: self
+                .manifest()
+                .messages
+                .submit_of(kind.map(String::as_str))
+                .is_direct(),
+            waited: horizon(self.manifest()),
+        };
+        // The end of a second run would be as hard to tell as that of the first.
+        let test = self.test.filter(|_| !self.workload.has_late_work())?;
+        second_chance::choose(test, self.flow, schedule, differences)
+    }
+
+    /// Says what the second run of a damaged job has achieved. If a periodic job is still wrong after its
+    /// next run, replaces `comparison` with that of the later state.
+    fn judge_second_run(
+        &self,
+        observed: &Observed,
+        recovered: &Standing<'_>,
+        comparison: &mut Comparison,
+    ) -> Result<Option<SecondChance>, Need> {
+        let Some(run) = observed
+            .second_run
+            .as_ref()
+            .filter(|_| !comparison.differences.is_empty())
+        else {
+            return Ok(None);
+        };
+        let Chance::NextRun { period, interval } = run.chance else {
+            let mut remaining = self.workload.compare(&run.state);
+            recovered.allowances.apply(&mut remaining);
+            return Ok(Some(second_chance::of_redelivery(&remaining.differences)));
+        };
+        let Ok(expected) = available(self.workload.after_next_run(interval))? else {
+            return Ok(None);
+        };
+        let mut remaining = expected.compare(&run.state);
+        recovered.allowances.apply(&mut remaining);
+        if remaining.differences.is_empty() {
+            return Ok(Some(SecondChance::RepairedByNextRun(period)));
+        }
+        *comparison = remaining;
+        Ok(Some(SecondChance::OutlastsNextRun(period)))
+    }
+
     /// Compares a state with the fault-free runs of `workload`, which may include the follow-up message.
     pub fn standing<'s>(
         &'s self,
@@ -442,7 +514,20 @@ impl<'a> Judge<'a> {
                 .filter(|held| held.kind != ReplyKind::Empty)
                 .map(|held| (*held.call.normalized).clone()),
             traces,
+            job_queues: self.job_queues(),
         }
+    }
+
+    /// Returns the names of the queues in which a library keeps jobs that it has not given up.
+    fn job_queues(&self) -> Vec<String> {
+        let manifest = self.manifest();
+        let queues = manifest.queues().filter(|(dependency, queue)| {
+            let dependency = &manifest.dependencies[*dependency];
+            dependency.preset.is_some() && !dependency.config.is_dead_letter(queue)
+        });
+        queues
+            .map(|(dependency, queue)| format!("{dependency}/{queue}"))
+            .collect()
     }
 
     /// Returns the reason why the system was allowed to give up on a message.
@@ -600,10 +685,15 @@ impl<'a> Judge<'a> {
     }
 
     /// Adds the reasons for the test's mark to `result`, with its notes and its comparison.
-    fn assess(&self, observed: &Observed, standings: &Standings<'_>, result: &mut Judgment) {
+    fn assess(
+        &self,
+        observed: &Observed,
+        standings: &Standings<'_>,
+        mut comparison: Comparison,
+        result: &mut Judgment,
+    ) {
         let standing = standings.decisive();
         let settled = standing.settled;
-        let mut comparison = standing.compare().clone();
         if !settled.is_idle() {
             drop_unawaited_work(&mut comparison);
         }

@@ -119,7 +119,15 @@ impl Gap {
         }
     }
 
-    fn label(&self) -> &'static str {
+    /// Returns whether this only says that a fault has no place in the system.
+    pub(crate) fn is_absent_fault(&self) -> bool {
+        matches!(
+            self,
+            Self::NotApplicable(_) | Self::NoConflict | Self::LeftOut(_)
+        )
+    }
+
+    pub(crate) fn label(&self) -> &'static str {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
             Self::Unstable(_) => "unstable",
@@ -224,12 +232,7 @@ impl Coverage {
     /// Returns whether every requested fault that applies to the system could be tried, and every
     /// process had an effect.
     pub fn is_complete(&self) -> bool {
-        self.gaps.iter().all(|gap| {
-            matches!(
-                gap,
-                Gap::NotApplicable(_) | Gap::NoConflict | Gap::LeftOut(_)
-            )
-        })
+        self.gaps.iter().all(Gap::is_absent_fault)
     }
 
     /// Adds a gap for each write that has not gone to a test's own files, unless it is known.

@@ -11,6 +11,7 @@ use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_core::redact::redactor;
 use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::sample::action_of;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -21,7 +22,7 @@ use crate::model::point::Load;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Effect {
-    /// The kind of message, if the manifest has several.
+    /// The kind of message if the manifest has several, or the job of a sample.
     #[serde(default)]
     pub kind: Option<String>,
     /// The address of a table, key or request path, in the syntax of `explore.ignore`.
@@ -86,16 +87,18 @@ impl Effects {
     /// Adds an action that makes `calls` for its first message, and ends in the `expected` state.
     pub(crate) fn add(&mut self, load: &Load, expected: &Expected, calls: &[AnsweredCall]) {
         let effect = |state: &str| Effect {
-            kind: load.kind.clone(),
+            kind: load.kind.as_deref().map(|kind| action_of(kind).to_owned()),
             state: redactor().stable(state).into_owned(),
             ..Effect::default()
         };
+        // The rows of a sample come from a unit test, so their number says nothing about the job.
+        let is_counted = |count: &u32| *count > 1 && !load.is_sample();
         let mut requests: BTreeMap<String, u32> = BTreeMap::new();
         for (address, store) in expected.effects() {
             *requests.entry(address).or_default() += u32::from(store == StoreKind::Requests);
         }
         for (address, count) in requests {
-            let count = Some(count / load.messages).filter(|count| *count > 1);
+            let count = Some(count / load.messages).filter(is_counted);
             self.changed.insert(Effect {
                 count,
                 ..effect(&address)
@@ -109,9 +112,9 @@ impl Effects {
             let hash = Sha256::digest(format!("{:?}", column.values));
             let prefix = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
             let effect = Effect {
-                count: Some(count_updates(calls, &table, &name)).filter(|count| *count > 1),
+                count: Some(count_updates(calls, &table, &name)).filter(is_counted),
                 column: Some(name),
-                digest: Some(format!("{prefix:08x}")),
+                digest: (!load.is_sample()).then(|| format!("{prefix:08x}")),
                 ..effect(&table)
             };
             if column.is_replaced || is_updated && !column.values.is_empty() {
@@ -150,7 +153,7 @@ impl Effects {
                 new.count >= old.count || old.column.is_some() && new.digest == old.digest
             };
             let is_kept = changed().any(|new| new.has_address_of(old) && is_whole(new))
-                || unchanged.is_some_and(|new| new.digest == old.digest)
+                || unchanged.is_some_and(|new| new.digest.is_some() && new.digest == old.digest)
                 // The effect on the whole table speaks for its columns.
                 || old.column.is_some() && !changed().any(|new| new.state == old.state);
             let still_exists = unchanged.is_some()

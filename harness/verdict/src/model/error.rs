@@ -42,6 +42,16 @@ pub enum JudgeError {
         /// The closest known name.
         nearest: Option<String>,
     },
+    /// An entry of `explore.periodic` names nothing that is submitted.
+    #[error(
+        "`explore.periodic` names `{name}`, which is neither a kind of message nor a known job{}",
+        .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default()
+    )]
+    UnknownPeriodic {
+        name: String,
+        /// The closest known name.
+        nearest: Option<String>,
+    },
     /// No state can be compared, so every test would pass regardless of what the system does.
     #[error(
         "cannot detect lost messages: processing a message changed no table, key, queue, service \
@@ -101,6 +111,7 @@ impl JudgeError {
             Self::FailsWithoutFaults { mark, .. } => mark.exit(),
             Self::UnknownJob { .. }
             | Self::UnknownIgnore { .. }
+            | Self::UnknownPeriodic { .. }
             | Self::UnknownProcess { .. }
             | Self::UnknownPoint(_) => Exit::Invalid,
             Self::Harness(_) => Exit::HarnessError,

@@ -48,7 +48,77 @@ pub enum FaultKind {
     Rebalance,
 }
 
+/// What a fault means to a job. A fix usually covers a whole class, and timing can decide which of its
+/// faults shows the damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FaultClass {
+    Crash,
+    Error,
+    Repeat,
+    Race,
+    Hang,
+}
+
+impl FaultClass {
+    pub const ALL: [Self; 5] = [
+        Self::Crash,
+        Self::Error,
+        Self::Repeat,
+        Self::Race,
+        Self::Hang,
+    ];
+
+    /// Returns the name that an accepted file uses.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Crash => "crash",
+            Self::Error => "error",
+            Self::Repeat => "repeat",
+            Self::Race => "race",
+            Self::Hang => "hang",
+        }
+    }
+}
+
+impl fmt::Display for FaultClass {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+impl FromStr for FaultClass {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let found = Self::ALL.into_iter().find(|class| class.name() == text);
+        found.ok_or_else(|| {
+            let known = Self::ALL.map(Self::name).join(", ");
+            format!("unknown kind of fault `{text}`; expected one of: {known}")
+        })
+    }
+}
+
 impl FaultKind {
+    pub fn class(self) -> FaultClass {
+        match self {
+            Self::Kill | Self::Terminate | Self::KillChild => FaultClass::Crash,
+            Self::LostRequest
+            | Self::LostReply
+            | Self::Rejected
+            | Self::Unavailable
+            | Self::Unanswered
+            | Self::Restart
+            | Self::PermanentError
+            | Self::BadMessage
+            | Self::CancelConsumer => FaultClass::Error,
+            Self::Duplicated | Self::Redelivered | Self::Paused | Self::Rebalance => {
+                FaultClass::Repeat
+            }
+            Self::Race => FaultClass::Race,
+            Self::Hang => FaultClass::Hang,
+        }
+    }
+
     /// All kinds, in the order in which reports list them.
     pub const ALL: [Self; 18] = [
         Self::Kill,

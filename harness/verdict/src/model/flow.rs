@@ -8,11 +8,13 @@ use rehearsal_core::call::{PartitionUse, ReplyKind};
 use rehearsal_core::evidence::{AnsweredCall, Hit, Moment, interned};
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName};
 use rehearsal_core::normalized::{NormalizedCall, Signature, SqlDetail, StatementFacts, Verb};
+use rehearsal_core::redact::redactor;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::url::match_path;
-use rehearsal_manifest::presets::{KnownWindow, Library};
+use rehearsal_manifest::presets::{KnownWindow, Library, Shape};
 use rehearsal_manifest::protocol::{QueueOperation, queue_operation};
-use rehearsal_manifest::{Dependency, Manifest};
+use rehearsal_manifest::sample::action_of;
+use rehearsal_manifest::{Dependency, Manifest, Submit};
 use serde::{Deserialize, Serialize};
 
 use crate::compare::Difference;
@@ -129,6 +131,9 @@ pub struct Flow {
     pub servers: BTreeSet<RoleName>,
     pub databases: BTreeSet<DependencyName>,
     pub libraries: Vec<UsedLibrary>,
+    /// The request that submits the message, such as `POST /orders/{}`, with the process that gets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<(RoleName, String)>,
 }
 
 /// One event of a test.
@@ -386,6 +391,20 @@ fn defer_own_deliveries(calls: impl Iterator<Item = (FlowCall, bool)>) -> Vec<Fl
     ordered
 }
 
+fn route_of(submit: &Submit) -> Option<(RoleName, String)> {
+    let route = if let Submit::Request(request) = submit {
+        let path = request.path.render(&|_| Some("{}".to_owned())).ok()?;
+        format!("{} {}", request.method, path.split('?').next()?)
+    } else {
+        let request = submit.sample()?.head.request.as_ref()?;
+        format!("{} {}", request.method, request.route())
+    };
+    Some((
+        submit.role()?.clone(),
+        redactor().stable(&route).into_owned(),
+    ))
+}
+
 /// Returns when a call took effect. A broker can deliver a message before it answers the sender.
 fn time_of(answered: &AnsweredCall) -> Moment {
     if answered.sent > 0 && answered.received == 0 {
@@ -438,6 +457,7 @@ impl Flow {
             bookkeeping: library.bookkeeping().into_iter().collect(),
         });
         Self {
+            route: route_of(manifest.messages.submit_of(kind.as_deref())),
             kind,
             calls: name_jobs(defer_own_deliveries(
                 calls.into_iter().map(|(_, call)| call),
@@ -556,6 +576,51 @@ impl Flow {
         self.uses_library(call) || is_stateless && !self.libraries.is_empty()
     }
 
+    /// Returns the window of a library that `opening` opens, if it has this `shape`.
+    pub(crate) fn known_window(
+        &self,
+        shape: Shape,
+        opening: &FlowCall,
+    ) -> Option<(&UsedLibrary, &KnownWindow)> {
+        let mut libraries = self.libraries.iter();
+        let library = libraries.find(|library| library.dependency == opening.call.dependency)?;
+        // A preset names a command, an action, or a part of the name of a table or a function.
+        let names: Vec<String> = match opening.call.facts.statements() {
+            [] => vec![opening.call.to_string()],
+            statements => statements
+                .iter()
+                .flat_map(|facts| facts.sources.iter().chain(&facts.first_selected))
+                .cloned()
+                .collect(),
+        };
+        let is_named = |text: &String| names.iter().any(|name| name.contains(text));
+        let mut windows = library.windows.iter();
+        let window =
+            windows.find(|window| window.shape == shape && window.after.iter().any(is_named))?;
+        Some((library, window))
+    }
+
+    /// Returns the delivery that a library has popped in a test's `events`, but has never recorded as
+    /// in flight. Such a library fetches beside its jobs, so a crash at any call can catch it in between.
+    pub(crate) fn unrecorded_delivery(&self, events: &[Event]) -> Option<&FlowCall> {
+        let victim = events.iter().find_map(|event| match event {
+            Event::Fault { by, .. } => Some(by),
+            Event::Call { .. } => None,
+        })?;
+        let mut own = self.calls_of(victim.role.as_str());
+        let delivery = own.find(|call| call.kind == CallKind::Receive)?;
+        self.known_window(Shape::AcknowledgedTooEarly, delivery)?;
+        let record = own.find(|call| call.kind == CallKind::Write && self.is_library_call(call))?;
+        let count = |usual: &FlowCall| {
+            let is_same = |event: &&Event| {
+                matches!(event, Event::Call { by, call, kind }
+                    if by == victim && *kind == usual.kind && usual.call.covers(call))
+            };
+            events.iter().filter(is_same).count()
+        };
+        (count(delivery) > count(record)).then_some(delivery)
+    }
+
     /// Returns the calls of `process` whose effect outlives a crash.
     pub(crate) fn effects(&self, process: &str) -> Vec<&FlowCall> {
         let calls = self.calls_of(process);
@@ -581,6 +646,30 @@ impl Flow {
     /// Returns the call at which `test` injects its fault.
     pub(crate) fn target(&self, test: &TestCase) -> Option<&FlowCall> {
         self.up_to(test.site.crash_point()?)?.pop()
+    }
+
+    /// Returns the call that has delivered the job which `test` hits.
+    pub(crate) fn delivery_before(&self, test: &TestCase) -> Option<&FlowCall> {
+        let calls = self.up_to(test.site.crash_point()?)?;
+        calls.into_iter().rfind(|call| call.kind.is_delivery())
+    }
+
+    /// Returns the name of the job or the route that `test` hits. Without either, it is the name of the
+    /// process. It does not depend on the number of a sample.
+    pub(crate) fn job_at(&self, test: &TestCase) -> String {
+        let process = test.site.owner();
+        let delivery = self.delivery_before(test);
+        let route = self.route.as_ref().filter(|(server, _)| {
+            server.as_str() == process && delivery.is_none() && self.target(test).is_some()
+        });
+        let name = delivery
+            .and_then(|call| call.job.as_ref())
+            .or(route.map(|(_, route)| route));
+        match (name, self.kind.as_deref()) {
+            (Some(name), _) => name.clone(),
+            (None, Some(kind)) => format!("{process} ({})", action_of(kind)),
+            (None, None) => process.to_owned(),
+        }
     }
 
     /// Returns the *position* of the fault of `test`: how many [effects](Self::effects) its process

@@ -3,8 +3,11 @@
 //! Every test is compared with that run. If its job fails, a test in which the job fails in the same
 //! way would pass.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::LazyLock;
 
+use regex::Regex;
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::normalized::Signature;
@@ -70,7 +73,7 @@ impl StackTrace {
                 lines: shown.iter().map(ToString::to_string).collect(),
             });
         }
-        traces.retain(|trace| !trace.is_only_a_stack());
+        traces.retain(|trace| !trace.is_only_a_stack() && !trace.is_warning());
         traces
     }
 
@@ -85,6 +88,24 @@ impl StackTrace {
                 .lines
                 .iter()
                 .any(|line| line.contains("Traceback (most recent call last)"))
+    }
+
+    /// Returns whether a warning has named its caller. Ruby prints that as one frame, without the class
+    /// that it puts after the message of an exception. Node.js starts a warning with its PID.
+    fn is_warning(&self) -> bool {
+        static RUBY_CLASS: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new(r"\([A-Z][\w:]*\)$").expect("the regex is valid"));
+        let frames: BTreeSet<&String> = self
+            .lines
+            .iter()
+            .filter(|line| FRAME.is_match(line))
+            .collect();
+        // A frame that is a line by itself belongs to a backtrace.
+        let is_in_sentence = |line: &&String| {
+            let line = line.trim();
+            line.contains(".rb:") && !line.ends_with('\'') && !RUBY_CLASS.is_match(line)
+        };
+        frames.iter().all(is_in_sentence) || self.headline().starts_with("(node:")
     }
 
     fn is_python(&self) -> bool {
@@ -261,5 +282,18 @@ mod tests {
         };
         assert!(find("2027-01-01 12:00 INFO done").is_empty());
         assert_eq!(find("KeyError: 1")[0].headline(), "KeyError: 1");
+    }
+
+    #[test]
+    fn a_warning_that_names_its_caller_is_not_an_exception() {
+        for output in [
+            "`Redis#sadd` is deprecated.\n(called from: /app/a.rb:12:in `perform')\ndone",
+            "a.rb:3:in `f': warning: this is old",
+            "(node:7) DeprecationWarning: old\n    at f (/a.js:3:9)",
+        ] {
+            assert!(find(output).is_empty(), "{output}");
+        }
+        assert_eq!(find("a.rb:3:in `f': boom (Net::Timeout)").len(), 1);
+        assert_eq!(find("KeyError: boom\n/app/a.rb:3:in `perform'").len(), 1);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -28,6 +29,12 @@ pub struct Outcome {
     pub notes: Vec<String>,
     /// The result of the follow-up message, if the test called for one.
     pub follow_up: Option<FollowUp>,
+    /// What happened when the job of a failed test ran once more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_chance: Option<SecondChance>,
+    /// Whether the state is that of a system that never got any work.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_untouched: bool,
     /// The time from the fault to the end of the work, in the system's own time, if the test survived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Duration>,
@@ -63,6 +70,29 @@ pub enum FollowUp {
     Failed,
     /// The message was not submitted, because the control runs for it did not pass.
     Skipped,
+}
+
+/// The result of running the job of a failed test once more.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SecondChance {
+    /// The job is periodic, with this period, and its next run has repaired the damage.
+    RepairedByNextRun(Duration),
+    /// The job is periodic. The differences of the test are those that remain after its next run.
+    OutlastsNextRun(Duration),
+    /// A second delivery has led to the correct state.
+    RetryIsSafe,
+    /// A second delivery has done this work again.
+    RetryRepeats(Box<Difference>),
+    /// Work was still missing or wrong after a second delivery.
+    RetryFails,
+}
+
+impl SecondChance {
+    /// Returns whether the job has run again, and has left its work unfinished.
+    pub(crate) fn is_in_vain(&self) -> bool {
+        matches!(self, Self::OutlastsNextRun(_) | Self::RetryFails)
+    }
 }
 
 /// One reason for the mark of a test, other than a difference in the state.
@@ -176,6 +206,12 @@ impl ReasonId {
     }
 }
 
+impl Hash for ReasonId {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
+    }
+}
+
 impl Ord for ReasonId {
     fn cmp(&self, other: &Self) -> Ordering {
         self.as_str().cmp(other.as_str())
@@ -230,6 +266,8 @@ impl Outcome {
             differences: Vec::new(),
             notes: Vec::new(),
             follow_up: None,
+            second_chance: None,
+            is_untouched: false,
             recovery: None,
             attempts: 1,
             duration: Duration::ZERO,
@@ -240,6 +278,17 @@ impl Outcome {
             sequence: Vec::new(),
             second_faults: Vec::new(),
         }
+    }
+
+    pub(crate) fn has_reason(&self, id: ReasonId) -> bool {
+        self.reasons.iter().any(|reason| reason.id == id)
+    }
+
+    /// Returns the events that came after the first fault.
+    pub(crate) fn after_fault(&self) -> impl Iterator<Item = &Event> + Clone {
+        self.sequence
+            .iter()
+            .skip_while(|event| !matches!(event, Event::Fault { .. }))
     }
 
     /// Returns the lines that say why the test did not pass.

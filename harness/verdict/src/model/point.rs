@@ -101,6 +101,10 @@ impl Load {
 
 /// One test: a fault to inject at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each applies to other faults"
+)]
 pub struct TestCase {
     /// The kind of fault.
     pub fault: FaultKind,
@@ -115,6 +119,9 @@ pub struct TestCase {
     /// In a race: whether both jobs run in one process, so that they share its memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_one_process: bool,
+    /// In a race: whether the only other actor is the job that the held one has enqueued.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub races_its_job: bool,
     /// For a kill: whether the call is held until the process has acknowledged its work anyway, by a commit
     /// or by a reply to its client. With two messages, the second is submitted during the hold.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -141,7 +148,7 @@ pub struct TestCase {
 /// description, it does not depend on which other calls the system makes.
 ///
 /// The fields are the `(fault, site, every)` of each fault, the messages, and whether the test has
-/// `in_one_process` or `awaits_acknowledgment`.
+/// `in_one_process`, `races_its_job` or `awaits_acknowledgment`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TestKey(Vec<(FaultKind, Site, bool)>, Load, bool);
 
@@ -233,7 +240,7 @@ impl TestCase {
         TestKey(
             parts.collect(),
             self.load(),
-            self.in_one_process || self.awaits_acknowledgment,
+            self.in_one_process || self.races_its_job || self.awaits_acknowledgment,
         )
     }
 
@@ -249,7 +256,10 @@ impl TestCase {
 
     /// Returns whether a submission races with a second submission of the same message.
     pub fn races_its_repeat(&self) -> bool {
-        self.fault == FaultKind::Race && self.messages == 1 && !self.races_at_startup()
+        self.fault == FaultKind::Race
+            && self.messages == 1
+            && !self.races_at_startup()
+            && !self.races_its_job
     }
 
     /// Returns whether two instances of a process race while they start.
@@ -274,6 +284,9 @@ impl TestCase {
                 let mut name = point.call.masked().names().swap_remove(0);
                 if part.awaits_acknowledgment {
                     name = format!("{name}, held for {} messages", part.messages);
+                }
+                if part.races_its_job {
+                    name += ", against its job";
                 }
                 (
                     &point.process,

@@ -10,6 +10,7 @@ use rehearsal_run::{Keep, Shard};
 use serde::{Deserialize, Serialize};
 
 use crate::model::fault_kind::FaultKind;
+use crate::model::point::TestKey;
 
 /// The number of messages for `terminate`, unless the user chose one. A worker that receives in
 /// batches then has a batch in flight.
@@ -45,7 +46,10 @@ pub struct Request {
     pub pairs: Option<usize>,
     /// The ID of the only test to run.
     pub point: Option<String>,
-    /// Whether to keep the deployment of that test running until the run is interrupted.
+    /// The only tests to run, if there are any. The gate uses this to repeat new failures.
+    #[serde(skip)]
+    pub only: Vec<TestKey>,
+    /// Whether to keep the deployment of `point` running until the run is interrupted.
     #[serde(skip)]
     pub inspect: bool,
     #[serde(skip)]
@@ -83,6 +87,7 @@ impl Request {
             fork: true,
             pairs: None,
             point: None,
+            only: Vec::new(),
             inspect: false,
             keep: Keep::default(),
             until: None,

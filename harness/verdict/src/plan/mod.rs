@@ -31,7 +31,8 @@ use crate::model::request::Request;
 use crate::model::routine::Routine;
 use crate::model::trace::{Merge, Step, Trace};
 use crate::plan::race::{
-    checked_writes, is_hold, is_queued_hold, is_work, may_share_memory, unstable_calls,
+    checked_writes, follows_enqueue, is_hold, is_queued_hold, is_work, may_share_memory,
+    unstable_calls,
 };
 
 /// A job sets a shared variable from its arguments or from its first read, so holds at its first two calls
@@ -643,6 +644,17 @@ impl Planner<'_> {
                 self.at(Site::Call(point.clone()), location)
             }));
         }
+        // The second copy of a sample works on the same rows, and so does what an early job has missed.
+        if self.load.is_sample() && self.load.messages == 1 {
+            let hold = points.clone().find(|point| follows_enqueue(flow, point));
+            tests.extend(hold.map(|point| TestCase {
+                races_its_job: true,
+                ..self.at(
+                    Site::Call(point.clone()),
+                    point.location(self.known) + ", against its job",
+                )
+            }));
+        }
         // A run that tests nothing cannot pass, so check the conclusion that nothing conflicts.
         if tests.is_empty() && request.fault_kinds == [FaultKind::Race] {
             tests.extend(
@@ -915,6 +927,7 @@ impl Planner<'_> {
             kind: self.load.kind.clone(),
             against: None,
             in_one_process: false,
+            races_its_job: false,
             awaits_acknowledgment: false,
             messages: self.load.messages,
             every: self.scope.request.every,

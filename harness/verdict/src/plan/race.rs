@@ -1,4 +1,4 @@
-//! Chooses the calls at which a race test holds an actor, and names the pattern of a race.
+//! Chooses the calls at which a race test holds an actor.
 //!
 //! An *actor* is one delivery or request while it runs. Holding it before a call is useful only if
 //! that call and an earlier one both conflict with another actor. Any other hold gives the same
@@ -8,12 +8,10 @@ use std::collections::BTreeSet;
 
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::normalized::{NormalizedCall, Signature, Verb};
-use rehearsal_core::state::StoreKind;
-use rehearsal_manifest::presets::Shape;
 
-use crate::compare::{Difference, DifferenceKind, Direction, REPLIES};
+use crate::compare::{Difference, REPLIES};
 use crate::model::effects::updates;
-use crate::model::flow::{CallKind, Event, Flow, FlowCall, table_of};
+use crate::model::flow::{CallKind, Flow, FlowCall, table_of};
 use crate::model::point::CrashPoint;
 use crate::model::trace::Trace;
 
@@ -36,7 +34,7 @@ fn is_sql(call: &FlowCall) -> bool {
 }
 
 /// Returns whether the result can depend on the order of two calls.
-fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
+pub(crate) fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
     let Some((first, second)) = footprint(one).zip(footprint(other)) else {
         return false;
     };
@@ -46,13 +44,16 @@ fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
 }
 
 /// Returns whether `call` may use the record of `difference`, even through a view or a trigger.
-fn uses(call: &FlowCall, difference: &Difference) -> bool {
+pub(crate) fn uses(call: &FlowCall, difference: &Difference) -> bool {
     let has_table = |table: String| call.call.facts.footprint().contains(&table);
     call.writes(difference) || is_sql(call) && table_of(difference).is_some_and(has_table)
 }
 
 /// Returns the call at `point`, and the calls that its actor makes before it.
-fn actor<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<(&'f FlowCall, Vec<&'f FlowCall>)> {
+pub(crate) fn actor<'f>(
+    flow: &'f Flow,
+    point: &CrashPoint,
+) -> Option<(&'f FlowCall, Vec<&'f FlowCall>)> {
     let mut calls = flow.up_to(point)?;
     let held = calls.pop()?;
     // One process can run several jobs of a flow, and each delivery starts a new actor.
@@ -96,6 +97,26 @@ pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
         && copied_read(flow, point).is_some_and(conflicts)
         && upstream(flow, point).all(|call| is_read(call) || !conflict(call, held));
     conflicts(held) && (has_siblings || may_be_stale || earlier.iter().any(|call| conflicts(call)))
+}
+
+/// Returns whether the call at `point` is a write that a job of the flow depends on, although that job
+/// is already enqueued.
+pub(crate) fn follows_enqueue(flow: &Flow, point: &CrashPoint) -> bool {
+    let Some((held, earlier)) = actor(flow, point).filter(|_| point.reply.is_none()) else {
+        return false;
+    };
+    let is_job = earlier.iter().any(|call| call.kind.is_delivery());
+    let from_jobs = flow
+        .calls
+        .iter()
+        .skip_while(|call| !call.kind.is_delivery());
+    !is_job
+        && earlier.iter().any(|call| call.kind == CallKind::Enqueue)
+        && is_write(held)
+        && !flow.is_library_call(held)
+        && from_jobs
+            .filter(|call| !std::ptr::eq(*call, held))
+            .any(|call| conflict(held, call))
 }
 
 /// Returns whether a hold at `point` stands for a job that waits in its queue while `other` runs:
@@ -144,7 +165,7 @@ fn upstream<'f>(
 
 /// Returns the read from which a job's arguments may have been copied: the job writes at `point`
 /// without a read of its own, and the actor that enqueued it has read that state.
-fn copied_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
+pub(crate) fn copied_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
     let (held, earlier) = actor(flow, point)?;
     if is_read(held) || earlier.iter().any(|call| conflict(call, held)) {
         return None;
@@ -169,59 +190,6 @@ pub(crate) fn checked_writes<'c>(calls: &[&'c FlowCall]) -> Vec<&'c FlowCall> {
         }
     }
     writes
-}
-
-/// Returns whether a test's `events` prove the pattern that `first` starts: while `held` was held,
-/// another actor used the state of one of these two calls.
-pub(crate) fn is_proven(
-    (shape, first): (Shape, &FlowCall),
-    held: &FlowCall,
-    events: &[Event],
-) -> bool {
-    let mut later = events
-        .iter()
-        .skip_while(|event| !matches!(event, Event::Fault { .. }));
-    let Some(Event::Fault { by: holder, .. }) = later.next() else {
-        return false;
-    };
-    let later: Vec<&Event> = later.collect();
-    // Another thread of the same process can make the same call first.
-    let release = later.iter().rposition(|event| {
-        matches!(event, Event::Call { by, call, .. } if by == holder && held.call.covers(call))
-    });
-    // A blocking receive is answered as soon as the job is enqueued, which is before the hold.
-    let mut has_job_started = events[..events.len() - later.len()]
-        .iter()
-        .rev()
-        .take_while(|event| {
-            !matches!(
-                event,
-                Event::Call {
-                    kind: CallKind::Enqueue,
-                    ..
-                }
-            )
-        })
-        .any(|event| matches!(event, Event::Call { kind, .. } if kind.is_delivery()));
-    for event in &later[..release.unwrap_or(later.len())] {
-        let Event::Call { call, kind, .. } = event else {
-            continue;
-        };
-        has_job_started |= kind.is_delivery();
-        let other = FlowCall {
-            call: call.clone(),
-            kind: *kind,
-            ..held.clone()
-        };
-        let is_proof = match shape {
-            Shape::EnqueueBeforeCommit => has_job_started && conflict(&other, held),
-            _ => conflict(&other, held) || conflict(&other, first),
-        };
-        if is_proof {
-            return true;
-        }
-    }
-    false
 }
 
 /// Returns whether `point` is before a call that an actor makes for its work, and not to get or to
@@ -294,97 +262,11 @@ pub(crate) fn is_read(call: &FlowCall) -> bool {
     footprint(call).is_some() && !is_write(call)
 }
 
-/// Returns the last read that the actor makes before the call at `point`.
-pub(crate) fn last_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
-    let (_, earlier) = actor(flow, point)?;
-    earlier.into_iter().rfind(|call| is_read(call))
-}
-
-/// Returns the pattern of the race that a hold at `point` has exposed, with the call that starts it.
-/// `difference` is its damage.
-pub(crate) fn pattern<'f>(
-    flow: &'f Flow,
-    point: &CrashPoint,
-    difference: &Difference,
-) -> Option<(Shape, &'f FlowCall)> {
-    let (held, earlier) = actor(flow, point)?;
-    let last = |fits: &dyn Fn(&FlowCall) -> bool| earlier.iter().copied().rfind(|call| fits(call));
-    let is_elsewhere = |call: &FlowCall| {
-        call.call.dependency != held.call.dependency
-            || flow.databases.contains(&call.call.dependency)
-    };
-    if let Some(enqueue) = last(&|call| call.kind == CallKind::Enqueue && is_elsewhere(call))
-        && is_write(held)
-    {
-        return Some((Shape::EnqueueBeforeCommit, enqueue));
-    }
-    if let Some(read) = copied_read(flow, point)
-        && difference.kind == DifferenceKind::Changed
-        && uses(held, difference)
-    {
-        return Some((Shape::StaleArgument, read));
-    }
-    let same_read = last(&|call| is_read(call) && uses(call, difference));
-    // The last read is often of a table that never changes, such as a price list.
-    let outdated_read = || last(&|call| is_read(call) && conflict(call, held));
-    let read = same_read
-        .or_else(outdated_read)
-        .or_else(|| last_read(flow, point))?;
-    let shape = match difference.kind {
-        DifferenceKind::Changed if difference.direction() == Direction::TooMuch => {
-            Shape::CheckThenAct
-        }
-        // Only a transaction hides a write from the other actor.
-        DifferenceKind::Missing if !flow.databases.contains(&held.call.dependency) => {
-            Shape::CheckThenAct
-        }
-        DifferenceKind::Changed if same_read.is_some() && uses(held, difference) => {
-            Shape::LostUpdate
-        }
-        DifferenceKind::Changed if uses(held, difference) => Shape::StaleOverwrite,
-        DifferenceKind::Duplicate | DifferenceKind::Unexpected => Shape::CheckThenAct,
-        // Each actor has missed the other's write, so neither took the last step.
-        DifferenceKind::Missing
-            if same_read.is_none() || difference.store_kind != StoreKind::Table =>
-        {
-            Shape::WriteSkew
-        }
-        _ => return None,
-    };
-    if shape == Shape::CheckThenAct && !(same_read.is_some() && uses(held, difference)) {
-        // Without a write to come, only the held call can be the act, and a read is not one.
-        let fallback = Some(read).filter(|_| !is_read(held));
-        return Some((shape, first_open_check(flow, held, &earlier).or(fallback)?));
-    }
-    Some((shape, read))
-}
-
-/// Returns the first of the `earlier` reads whose state the actor has yet to write when it is `held`.
-/// The trace does not show which of several reads is the check, but a lock before the first covers all.
-fn first_open_check<'f>(
-    flow: &Flow,
-    held: &FlowCall,
-    earlier: &[&'f FlowCall],
-) -> Option<&'f FlowCall> {
-    let remaining: Vec<&FlowCall> = flow
-        .calls_of(held.process.as_str())
-        .skip_while(|call| !std::ptr::eq(*call, held))
-        .take_while(|call| !call.kind.is_delivery())
-        .filter(|call| !flow.uses_library(&call.call))
-        .collect();
-    earlier
-        .iter()
-        .copied()
-        .find(|read| is_read(read) && remaining.iter().any(|call| conflict(read, call)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compare::DifferenceKind::{Changed, Missing, Unexpected};
-    use crate::for_tests::{
-        call, damaged, failed, flow, normalized, routine, status, test, then_calls,
-    };
+    use crate::compare::DifferenceKind::Missing;
+    use crate::for_tests::{call, damaged, flow, normalized, routine, status, test};
     use crate::model::fault_kind::FaultKind::Race;
     use crate::model::flow::UsedLibrary;
     use crate::model::trace::GeneratedNames;
@@ -485,60 +367,9 @@ mod tests {
         ] {
             let calls = format!("{read}, {write}");
             assert_eq!(holds(&calls, None), write);
-            let flow = flow(&calls);
-            let found = pattern(&flow, &point(write), &damaged(Unexpected, "a"));
-            assert_eq!(found, Some((Shape::CheckThenAct, &flow.calls[0])));
         }
         assert_eq!(holds("select from view_of_a, insert into b", None), "");
         assert_eq!(holds("select gen_random_uuid (), insert into a", None), "");
-    }
-
-    #[test]
-    fn names_each_pattern() {
-        for (calls, kind, state, expected) in [
-            (
-                "select from a, update a",
-                Changed,
-                "a",
-                Some(Shape::LostUpdate),
-            ),
-            (
-                "select from a, PUT /b",
-                Changed,
-                "partner/b",
-                Some(Shape::StaleOverwrite),
-            ),
-            (
-                "select from a, insert into b",
-                Unexpected,
-                "b",
-                Some(Shape::CheckThenAct),
-            ),
-            (
-                "select from a, insert into a",
-                Missing,
-                "b",
-                Some(Shape::WriteSkew),
-            ),
-            (
-                "send, insert into a",
-                Changed,
-                "a",
-                Some(Shape::EnqueueBeforeCommit),
-            ),
-            (
-                "select from a, update a, select from b",
-                Unexpected,
-                "c",
-                None,
-            ),
-            ("update b, update a", Changed, "a", None),
-        ] {
-            let flow = flow(calls);
-            let held = point(calls.rsplit(", ").next().unwrap());
-            let found = pattern(&flow, &held, &damaged(kind, state));
-            assert_eq!(found.map(|(shape, _)| shape), expected, "{calls}");
-        }
     }
 
     #[test]
@@ -547,9 +378,6 @@ mod tests {
         assert_eq!(holds(copying, Some("update a")), "update a");
         assert_eq!(holds(copying, Some("select from a")), "");
         assert_eq!(holds("send, receive, update a, ack", Some("update a")), "");
-        let flow = flow(copying);
-        let found = pattern(&flow, &point("update a"), &damaged(Changed, "a"));
-        assert_eq!(found, Some((Shape::StaleArgument, &flow.calls[0])));
     }
 
     #[test]
@@ -589,19 +417,6 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_needs_the_other_actor_in_between() {
-        let flow = flow("select from a, update a");
-        let proves = |shape, calls| {
-            let events = then_calls(failed(test(Race, "update a"), &[]), calls).sequence;
-            is_proven((shape, &flow.calls[0]), &flow.calls[1], &events)
-        };
-        assert!(proves(Shape::LostUpdate, "update a"));
-        assert!(!proves(Shape::LostUpdate, "update b"));
-        assert!(proves(Shape::EnqueueBeforeCommit, "receive, select from a"));
-        assert!(!proves(Shape::EnqueueBeforeCommit, "select from a"));
-    }
-
-    #[test]
     fn only_the_work_of_a_job_shares_memory() {
         let calls = "select from a, receive, POST /b, select from c, ack";
         let own = flow(calls);
@@ -613,13 +428,19 @@ mod tests {
     }
 
     #[test]
-    fn the_check_is_the_first_read_whose_write_is_still_to_come() {
-        let flow = flow(
-            "select from prices, select from orders, select from plans, update plans, update orders",
-        );
-        for (held, damage) in [("update plans", "invoices"), ("update orders", "plans")] {
-            let (_, check) = pattern(&flow, &point(held), &damaged(Unexpected, damage)).unwrap();
-            assert_eq!(check.call.to_string(), "select from orders", "{held}");
-        }
+    fn a_request_races_its_job_at_a_write_that_the_job_needs() {
+        let follows = |calls, at| follows_enqueue(&flow(calls), &point(at));
+        assert!(follows(
+            "send, update a, receive, select from a",
+            "update a"
+        ));
+        assert!(!follows(
+            "send, update b, receive, select from a",
+            "update b"
+        ));
+        assert!(!follows(
+            "update a, send, receive, select from a",
+            "update a"
+        ));
     }
 }

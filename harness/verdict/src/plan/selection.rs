@@ -130,6 +130,7 @@ impl Selection {
         let is_useful = match test.fault {
             // No proxy sees the state that these jobs share.
             FaultKind::Race if test.in_one_process => true,
+            FaultKind::Race if test.races_its_job => return true,
             // An equal actor sees the same at the commit, and takes its locks in the same order.
             FaultKind::Race | FaultKind::Redelivered
                 if is_between_writes && test.against.is_none() =>

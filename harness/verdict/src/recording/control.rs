@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use rehearsal_core::evidence::{AnsweredCall, FileAccess, Moment};
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::plural;
 use rehearsal_manifest::Manifest;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,12 @@ pub struct FirstControls {
     /// The samples whose runs did not pass. They do not stop the others.
     pub failed: Vec<(Load, JudgeError)>,
     pub registered_jobs: BTreeSet<String>,
+    /// The time between two scheduled runs, for the samples whose library has reported one.
+    #[serde(default)]
+    pub periods: BTreeMap<String, Duration>,
+    /// The calls that a system has made in the minutes after its work, which come from its timers.
+    #[serde(default)]
+    pub timer_calls: BTreeSet<NormalizedCall>,
 }
 
 /// The result of one fault-free run.
@@ -124,6 +131,10 @@ pub enum Purpose {
     SubmittedTwice,
     /// What does time alone change?
     Aged(Age),
+    /// What is the state after a periodic job has run again, this much later?
+    NextRun(Duration),
+    /// What if both requests of a race are answered before their jobs run?
+    QueuedJobs,
 }
 
 impl fmt::Display for Purpose {
@@ -136,6 +147,8 @@ impl fmt::Display for Purpose {
             Self::AfterRestart => "the records of a new instance",
             Self::SubmittedTwice => "a repeated submission",
             Self::Aged(_) => "the changes that time alone causes",
+            Self::NextRun(_) => "the next run of a periodic job",
+            Self::QueuedJobs => "two requests whose jobs wait",
         })
     }
 }
@@ -176,6 +189,8 @@ impl Variant {
             Purpose::PromptLateWork => 8,
             Purpose::Resampled { is_last: false } => 10,
             Purpose::Resampled { is_last: true } => 12,
+            Purpose::NextRun(_) => 14,
+            Purpose::QueuedJobs => 16,
         };
         first + u8::from(self.is_second)
     }

@@ -105,9 +105,43 @@ pub struct Observed {
     pub is_blocked: bool,
     /// Whether any wait was fast.
     pub has_hurried: bool,
+    /// The other fields are from before this run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_run: Option<SecondRun>,
+}
+
+/// A way in which the job of a damaged test gets to run once more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Chance {
+    /// The job is periodic, so this run also happens in production.
+    NextRun {
+        period: Duration,
+        /// The time from the first submission to the second. It is the period, or the horizon if that
+        /// is longer, because the test has waited for that.
+        interval: Duration,
+    },
+    /// Nothing repeats the job. The run shows what a retry would do.
+    Redelivery,
+}
+
+/// What the system did after the message was submitted again.
+#[derive(Serialize, Deserialize)]
+pub struct SecondRun {
+    pub chance: Chance,
+    pub state: State,
 }
 
 impl Observed {
+    /// Returns whether the fault has hit, and the system has then given up on its only message.
+    pub fn allows_second_chance(&self) -> bool {
+        self.hits.iter().all(Option::is_some)
+            && self.recovered.is_idle()
+            && self.follow_up.is_none()
+            && self.injected.endless_wait.is_none()
+            && self.injected.rejection.is_none()
+    }
+
     /// Returns when the test began. A race at startup holds its call before the first message.
     pub(crate) fn began(&self) -> Moment {
         let fault = self.hits.iter().flatten().next();

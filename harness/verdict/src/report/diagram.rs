@@ -13,10 +13,12 @@ use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Event, Flow, Source, short_name};
 use crate::model::outcome::Outcome;
 use crate::model::point::TestCase;
+use crate::report::race::{Race, hold};
 
 /// The number of rows that a diagram keeps on each side of the fault, so that it fits on a screen.
-/// Marked calls are kept too, up to the same number.
 const CONTEXT: usize = 8;
+/// Marked calls are kept too, even far from the fault. A retry loop can make hundreds.
+const MAX_MARKED: usize = 24;
 
 /// A row whose participants are not numbered yet.
 struct Row {
@@ -61,6 +63,14 @@ pub(crate) fn diagrams(flow: &Flow, example: &Outcome) -> [Diagram; 2] {
 fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
     let mut rows = Vec::new();
     let mut seen = IndexSet::new();
+    let race = Race::new(flow, example).filter(|_| example.test.fault == FaultKind::Race);
+    let conflicts = race
+        .as_ref()
+        .map(|race| race.conflicts().concat())
+        .unwrap_or_default();
+    let hold = race
+        .as_ref()
+        .and_then(|race| hold(&example.sequence, race.held));
     for (at, event) in example.sequence.iter().enumerate() {
         let (Event::Call { by, .. } | Event::Fault { by, .. }) = event;
         if seen.insert(by) && by.start > 1 {
@@ -77,13 +87,20 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
                 // A second delivery is how recovery works, so only a repeated write is marked.
                 let is_write =
                     !kind.is_delivery() && ![CallKind::Read, CallKind::Acknowledge].contains(kind);
+                let is_conflict = conflicts.iter().any(|conflict| conflict.call.covers(call));
+                // While one actor is held, any other call of its process is that of a second actor.
+                let is_rival = hold
+                    .as_ref()
+                    .is_some_and(|(range, holder)| range.contains(&at) && by == holder);
                 arrow(
-                    lane(by),
+                    lane(by) + if is_rival { " (other)" } else { "" },
                     call,
                     flow.source_of(by.role.as_str(), call),
                     flow.purpose_of(call),
                     *kind,
-                    (is_repeated && is_write).then_some("repeated"),
+                    (is_repeated && is_write)
+                        .then_some("repeated")
+                        .or(is_conflict.then_some("conflicts")),
                 )
             }
             Event::Fault { part, .. } => {
@@ -221,7 +238,7 @@ fn shorten(rows: Vec<Row>, center: usize) -> Vec<Row> {
     for (at, row) in rows.into_iter().enumerate() {
         let is_marked = matches!(row.kind, EventKind::MarkedCall | EventKind::Fault);
         marked += usize::from(is_marked && !near.contains(&at));
-        if near.contains(&at) || is_marked && marked <= CONTEXT {
+        if near.contains(&at) || is_marked && marked <= MAX_MARKED {
             flush(&mut kept, &mut skipped);
             kept.push(row);
         } else {

@@ -1,38 +1,51 @@
-//! Groups damage by its cause into *findings*: the things that a person fixes.
+//! Groups damage into *findings*. Tests share a finding only if one change would fix them all.
 //!
 //! A *window* is a series of consecutive crash points at which one fault causes the same damage. For
 //! example, a kill anywhere between a charge and the next commit repeats that charge. An error at
 //! that commit has a window of its own, and both become one finding.
 //!
-//! `--check` does not use these groups. It compares each kind of damage by itself, so that a known
-//! one cannot hide a new one.
+//! Windows are first grouped within one kind of message, and those groups are then joined across
+//! kinds. `--check` does not use the groups. It compares each [`Piece`] by itself, so that a known one
+//! cannot hide a new one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::footprint::Footprint;
+use rehearsal_core::normalized::{Signature, Verb};
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
+use rehearsal_manifest::sample::action_of;
+use rehearsal_run::finding::Severity;
 
-use crate::compare::{Difference, looks_like_bookkeeping};
-use crate::judge::damage::{DamageKey, Window, damage, windows};
-use crate::model::fault_kind::FaultKind::{Race, Redelivered};
-use crate::model::flow::Flow;
+use crate::compare::{Difference, DifferenceKind, Extra, looks_like_bookkeeping};
+use crate::judge::damage::{DamageKey, Damaged, Trigger, Window, damage, windows};
+use crate::model::fault_kind::FaultKind::Race;
+use crate::model::flow::{Flow, FlowCall, table_of};
 use crate::model::mark::Mark;
-use crate::model::outcome::Outcome;
+use crate::model::outcome::{Outcome, SecondChance};
 use crate::model::point::TestCase;
 use crate::plan::TestPlan;
+use crate::plan::race::conflict;
 use crate::report::place::Place;
 use crate::report::shape::{Diagnosis, Owner};
-use crate::report::{kafka, wording};
+use crate::report::warning::{self, Warning, restates_loss};
+use crate::report::{kafka, race, wording};
 
-/// One bug: the damage that has one cause, with the tests that show it.
+/// A table that at least this many actions only append to is probably a log.
+const MIN_LOG_WRITERS: usize = 3;
+
+/// One change that somebody should make, with the tests that show why.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// What happens, and under which fault. The wording is not stable.
+    /// The worst damage, and the kind of fault. It has at most 120 characters. The wording is not stable.
     pub title: String,
-    /// The kinds of damage, starting with the most important. There is at least one.
+    /// The evidence that the damage is harmless or cannot be prevented. It is empty for an error.
+    pub warnings: Vec<Warning>,
+    /// The jobs and routes in which the faults fall. There is at least one.
+    pub jobs: Vec<String>,
+    /// The kinds of damage, starting with the worst. There is at least one.
     pub damage: Vec<DamageKey>,
-    /// The kind of bug, or `None` if no known shape fits.
+    /// The kind of bug, or `None` if the calls prove none or several.
     pub shape: Option<Shape>,
     /// Who can remove the finding.
     pub owner: Owner,
@@ -40,25 +53,56 @@ pub struct Finding {
     pub tests: Vec<TestCase>,
     /// The differences from the fault-free runs, each from the first test that has its damage.
     pub differences: Vec<Difference>,
-    /// The sentence that explains the shape with the names of the calls.
+    /// All damage of all its tests.
+    pub(crate) pieces: Vec<Piece>,
+    pub(crate) explanation: Explanation,
+}
+
+/// One kind of damage in one test.
+#[derive(Clone, Debug)]
+pub(crate) struct Piece {
+    /// The index of the test's outcome.
+    pub(crate) outcome: usize,
+    /// See [`Flow::job_at`].
+    pub(crate) job: String,
+    pub(crate) key: DamageKey,
+    pub(crate) trigger: Trigger,
+    pub(crate) warning: Option<Warning>,
+}
+
+/// The sentences of a finding.
+#[derive(Clone, Debug)]
+pub(crate) struct Explanation {
+    /// The fault of the example, with the calls of its window.
+    pub(crate) when: String,
+    /// The place of that fault in the source code, if it is known.
+    pub(crate) place: Option<Place>,
+    /// The shape, with the names of the calls.
     pub(crate) cause: Option<String>,
+    /// In a race: the conflicting calls of the held actor, and those of the others.
+    pub(crate) conflicts: Option<[String; 2]>,
+    /// What a second run of the job has shown.
+    pub(crate) retry: Option<String>,
     /// The usual fix for the shape.
     pub(crate) fix: Option<String>,
     /// The Kafka topic, partition and group.
     pub(crate) partition: Option<String>,
-    /// The place of the fault in the source code, if it is known.
-    pub(crate) place: Option<Place>,
-    /// The job and the call that the example's fault hits, if that job has a name.
-    origin: Option<(String, NormalizedCall)>,
+    /// The table to which the damage is confined, if many actions only append to it.
+    pub(crate) log: Option<String>,
 }
 
 /// How much a kind of damage matters to a reader. A finding leads with the lowest rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     External,
+    /// A row is missing, repeated or wrong.
     Rows,
     Other,
+    /// A record that is left over, which is mostly a sign of other damage.
+    Leftover,
     Bookkeeping,
+    /// A table to which many actions only append.
+    Log,
     /// A library's own keys, such as the results that it stores.
     Library,
     /// A rule or unfinished work, which names no state.
@@ -67,78 +111,183 @@ enum Rank {
 
 /// The place of a finding in the report. The fields are compared in this order, and the least comes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a step of the order")]
 struct Priority {
+    is_warning: bool,
     is_inconclusive: bool,
-    is_known_window: bool,
+    is_log: bool,
     is_minor: bool,
-    owner: Owner,
     rank: Rank,
+    owner: Owner,
 }
 
 /// A window that is, or will be, a part of a finding.
 struct Member<'a> {
+    flow: &'a Flow,
     window: Window<'a>,
+    /// The same for the tests of a race that come from one window. Each is a member by itself, because
+    /// two neighboring holds can show different races.
+    series: usize,
     diagnosis: Diagnosis<'a>,
     rank: Rank,
+    job: String,
+    /// One for each test of the window.
+    warnings: Vec<Option<Warning>>,
 }
+
+/// The members of one finding. The first one describes it.
+struct Group<'a>(Vec<Member<'a>>);
 
 /// Returns the findings in `outcomes`, which are in plan order. The most harmful come first.
 pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
+    let logs = log_tables(&plan.flows);
     let flows = plan.flows.iter();
-    let mut findings: Vec<_> = flows.flat_map(|flow| findings_of(flow, outcomes)).collect();
-    findings.sort_by_key(|(rank, finding)| finding.priority(*rank));
-    let mut joined: Vec<Finding> = Vec::new();
-    for (_, finding) in findings {
-        match joined
-            .iter_mut()
-            .find(|earlier| earlier.is_same_bug(&finding))
-        {
-            Some(earlier) => earlier.absorb(finding),
-            None => joined.push(finding),
-        }
-    }
-    joined
-}
-
-/// Returns the findings of one kind of message, each with the rank of its leading damage. Each
-/// window joins the first group in which a member explains it, or else starts a new group.
-fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
-    let members = windows(flow, outcomes).into_iter().map(|window| Member {
-        diagnosis: Diagnosis::new(flow, &window),
-        rank: Rank::of(flow, &window),
-        window,
-    });
-    let mut members: Vec<Member<'_>> = members.collect();
-    // The first member of a group describes it, and a crash is the fault that is easiest to picture.
-    // Among the columns of a job's row, the status says best what went wrong.
-    members.sort_by_key(|member| {
-        let window = &member.window;
-        let rank = member.rank;
-        let is_detail = !window.key.state.address().is_some_and(is_status);
-        (rank == Rank::Reason, window.trigger, rank, is_detail)
-    });
-    let mut groups: Vec<Vec<Member<'_>>> = Vec::new();
-    for mut member in members {
-        if member.rank == Rank::Reason {
-            // A rule only restates the differences of its test, so it needs no finding of its own.
-            let is_explained = |test: &&Outcome| !test.differences.is_empty();
-            member.window.tests.retain(|test| !is_explained(test));
-            if member.window.tests.is_empty() {
-                continue;
+    let groups = flows.flat_map(|flow| group(members(flow, &plan.flows, outcomes, &logs)));
+    let mut groups: Vec<Group<'_>> = groups.collect();
+    groups.sort_by_cached_key(Group::priority);
+    // A job joins the list of those that only lack a retry after all of its own tests are together.
+    for is_same in [Group::has_same_fix, Group::needs_only_retry_too] {
+        let mut joined: Vec<Group<'_>> = Vec::new();
+        for group in groups {
+            match joined
+                .iter_mut()
+                .find(|earlier| earlier.is_comparable(&group) && is_same(earlier, &group))
+            {
+                Some(earlier) => earlier.absorb(group),
+                None => joined.push(group),
             }
         }
-        let has_cause = |group: &&mut Vec<Member<'_>>| {
-            group.iter().any(|earlier| earlier.explains(&member, flow))
-        };
-        match groups.iter_mut().find(has_cause) {
-            Some(group) => group.push(member),
-            None => groups.push(vec![member]),
-        }
+        groups = joined;
     }
     groups
         .iter()
-        .map(|group| (group[0].rank, join(flow, group)))
+        .map(|group| group.to_finding(outcomes))
         .collect()
+}
+
+/// Returns the tables that many actions insert into, and that no call uses in any other way.
+fn log_tables(flows: &[Flow]) -> BTreeSet<&str> {
+    let mut writers: BTreeMap<&str, BTreeSet<Option<&str>>> = BTreeMap::new();
+    let mut used = BTreeSet::new();
+    for flow in flows {
+        for call in flow.calls.iter().filter(|call| !flow.is_library_call(call)) {
+            let facts = &call.call.facts;
+            if let Footprint::Known { reads, writes } = facts.footprint()
+                && !facts.statements().is_empty()
+            {
+                used.extend(reads.iter().map(String::as_str));
+                for table in writes {
+                    writers
+                        .entry(table)
+                        .or_default()
+                        .insert(flow.kind.as_deref().map(action_of));
+                }
+            }
+            for statement in facts.statements() {
+                used.extend(statement.updated.keys().map(String::as_str));
+                used.extend(
+                    statement
+                        .tables()
+                        .filter(|_| statement.verb != Verb::Insert),
+                );
+            }
+        }
+    }
+    writers.retain(|table, actions| actions.len() >= MIN_LOG_WRITERS && !used.contains(table));
+    writers.into_keys().collect()
+}
+
+/// Returns the windows of one kind of message, each with its cause and its evidence.
+fn members<'a>(
+    flow: &'a Flow,
+    flows: &[Flow],
+    outcomes: &'a [Outcome],
+    logs: &BTreeSet<&str>,
+) -> Vec<Member<'a>> {
+    let mut members = Vec::new();
+    for (series, mut window) in windows(flow, outcomes).into_iter().enumerate() {
+        if matches!(window.key.state, Damaged::Reason(_)) {
+            // A reason goes with the differences of its test, so it needs no finding of its own.
+            window.tests.retain(|test| test.differences.is_empty());
+        }
+        let length = if window.trigger.fault == Race {
+            1
+        } else {
+            usize::MAX
+        };
+        for tests in window.tests.chunks(length) {
+            let part = Window {
+                tests: tests.to_vec(),
+                ..window.clone()
+            };
+            members.push(Member {
+                flow,
+                series,
+                diagnosis: Diagnosis::new(flow, &part),
+                rank: Rank::of(flow, &part, logs),
+                job: flow.job_at(&part.example().test),
+                warnings: Vec::new(),
+                window: part,
+            });
+        }
+    }
+    let unavoidable = members.iter().filter(|member| member.is_unavoidable());
+    let lost: Vec<&Outcome> = unavoidable
+        .flat_map(|member| member.window.tests.clone())
+        .collect();
+    for member in &mut members {
+        let is_repeated_mail = member.is_repeated_mail();
+        let warnings = member.window.tests.iter().map(|outcome| {
+            let is_lost_by_library = lost.iter().any(|other| std::ptr::eq(*other, *outcome));
+            let context = warning::Context {
+                is_lost_by_library,
+                is_repeated_mail,
+            };
+            warning::find(outcome, &member.window.key, context, flows)
+        });
+        member.warnings = warnings.collect();
+    }
+    members
+}
+
+/// Lets each member join the first group in which another explains it, or else start a new one.
+fn group(mut members: Vec<Member<'_>>) -> Vec<Group<'_>> {
+    // A crash is the fault that is easiest to picture. Among the columns of a job's row, the status says
+    // best what went wrong. A race without a cause must not tie two with different causes together.
+    members.sort_by_key(|member| {
+        let window = &member.window;
+        let is_unexplained_race = member.is_race() && member.diagnosis.cause.is_none();
+        let is_repeat = window
+            .difference()
+            .is_some_and(|row| row.kind == DifferenceKind::Duplicate);
+        let is_detail = !window.key.state.address().is_some_and(is_status);
+        (
+            member.rank == Rank::Reason,
+            window.trigger,
+            is_unexplained_race,
+            member.rank,
+            !is_repeat,
+            is_detail,
+        )
+    });
+    let mut groups: Vec<Group<'_>> = Vec::new();
+    for member in members {
+        let find = |fits: fn(&Member<'_>, &Member<'_>) -> bool| {
+            groups
+                .iter()
+                .position(|group| group.0.iter().any(|earlier| fits(earlier, &member)))
+        };
+        match find(|earlier, later| earlier.opens_with(later))
+            .or_else(|| find(|earlier, later| earlier.explains(later)))
+        {
+            Some(index) => groups[index].0.push(member),
+            None => groups.push(Group(vec![member])),
+        }
+    }
+    for Group(members) in &mut groups {
+        members.sort_by_key(|member| (member.is_warning(), member.rank));
+    }
+    groups
 }
 
 fn is_status(state: &str) -> bool {
@@ -146,21 +295,30 @@ fn is_status(state: &str) -> bool {
 }
 
 impl Rank {
-    fn of(flow: &Flow, window: &Window<'_>) -> Self {
+    fn of(flow: &Flow, window: &Window<'_>, logs: &BTreeSet<&str>) -> Self {
         let Some(difference) = window.difference() else {
             return Self::Reason;
         };
         let state = window.key.state.to_string().to_lowercase();
         let words = state.split(|c: char| !c.is_alphanumeric());
         let mut libraries = flow.libraries.iter();
+        let is_leftover = difference.kind == DifferenceKind::Unexpected
+            && difference.extra != Some(Extra::Undeleted);
         match difference.store_kind {
             StoreKind::Requests => Self::External,
-            _ if libraries
-                .any(|library| words.clone().any(|w| library.name.eq_ignore_ascii_case(w))) =>
+            _ if libraries.any(|library| {
+                words
+                    .clone()
+                    .any(|word| library.name.eq_ignore_ascii_case(word))
+            }) =>
             {
                 Self::Library
             }
+            _ if table_of(difference).is_some_and(|table| logs.contains(table.as_str())) => {
+                Self::Log
+            }
             _ if looks_like_bookkeeping(&state) => Self::Bookkeeping,
+            _ if is_leftover => Self::Leftover,
             StoreKind::Table => Self::Rows,
             _ => Self::Other,
         }
@@ -168,24 +326,36 @@ impl Rank {
 }
 
 impl Member<'_> {
+    /// Returns whether both windows open together, so that the same call has made their damage possible.
+    fn opens_with(&self, later: &Member<'_>) -> bool {
+        std::ptr::eq(self.window.example(), later.window.example())
+    }
+
     /// Returns whether `later` has the cause of this member, which comes before it in a finding.
-    fn explains(&self, later: &Self, flow: &Flow) -> bool {
+    fn explains(&self, later: &Member<'_>) -> bool {
         let is_comparable = self.window.key.process == later.window.key.process
-            && self.is_inconclusive() == later.is_inconclusive();
+            && self.is_inconclusive() == later.is_inconclusive()
+            && self.is_race() == later.is_race()
+            // The same fix ends all repeats of a mail, apart from the last.
+            && (self.is_warning() == later.is_warning() || later.is_repeated_mail() || self.is_repeated_mail());
         if !is_comparable {
             return false;
         }
-        // The windows open together, so the same call has made all of this damage possible.
-        if std::ptr::eq(self.window.example(), later.window.example()) {
-            return true;
+        if self.is_race() {
+            return self.series == later.series
+                && (later.diagnosis.cause.is_none() || self.blames_call_of(later));
         }
-        self.window.key == later.window.key
-            && self.advice_fits(later)
-            && self.is_at_calls_of(later, flow)
+        self.window.key == later.window.key && self.advice_fits(later) && self.is_at_calls_of(later)
+    }
+
+    /// Returns whether both have a cause, and blame the same code.
+    fn blames_call_of(&self, other: &Member<'_>) -> bool {
+        let causes = self.diagnosis.cause.zip(other.diagnosis.cause);
+        causes.is_some_and(|((_, one), (_, two))| is_same_code(one, two))
     }
 
     /// Returns whether the cause and the fix of this member are right for `later` too.
-    fn advice_fits(&self, later: &Self) -> bool {
+    fn advice_fits(&self, later: &Member<'_>) -> bool {
         let shape = self.diagnosis.shape();
         // Neither a library's setting nor a retry saves a job that cannot succeed.
         let needs_success = self.is_known_window() || shape == Some(Shape::ErrorNotRetried);
@@ -200,8 +370,9 @@ impl Member<'_> {
         }
     }
 
-    /// Returns whether the faults of both members hit the same part of `flow`.
-    fn is_at_calls_of(&self, later: &Self, flow: &Flow) -> bool {
+    /// Returns whether the faults of both members hit the same part of their flow.
+    fn is_at_calls_of(&self, later: &Member<'_>) -> bool {
+        let flow = self.flow;
         match (&self.window.positions, &later.window.positions) {
             // A job that cannot succeed loses its work for a reason of its own, unless a crash at
             // each of those calls would lose it too.
@@ -235,189 +406,407 @@ impl Member<'_> {
     fn dooms_job(&self) -> bool {
         self.window.trigger.fault.dooms_job()
     }
+
+    fn is_race(&self) -> bool {
+        self.window.trigger.fault == Race
+    }
+
+    fn is_warning(&self) -> bool {
+        self.warnings.iter().all(Option::is_some)
+    }
+
+    fn is_unavoidable(&self) -> bool {
+        matches!(
+            self.diagnosis.owner,
+            Owner::Library {
+                is_unavoidable: true,
+                ..
+            }
+        )
+    }
+
+    fn is_repeated_mail(&self) -> bool {
+        matches!(self.diagnosis.owner, Owner::TradeOff { .. })
+            && self
+                .window
+                .difference()
+                .is_some_and(|difference| is_mail(self.flow, difference))
+    }
+
+    fn example(&self) -> &TestCase {
+        &self.window.example().test
+    }
+
+    fn target(&self) -> Option<&FlowCall> {
+        self.flow.target(self.example())
+    }
 }
 
-/// Builds one finding from `group`. The first member provides the title, the cause and the fix. The
-/// others add their damage and their tests.
-fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
-    let lead = &group[0];
-    let mut ranked: Vec<&Member<'_>> = group.iter().collect();
-    ranked[1..].sort_by_key(|member| member.rank);
-    let mut keys = Vec::new();
-    let mut differences: Vec<Difference> = Vec::new();
-    for Member { window, .. } in ranked {
-        if !keys.contains(&window.key) {
-            keys.push(window.key.clone());
+/// A service speaks HTTP or SMTP, and only the calls of SMTP are actions.
+pub(crate) fn is_mail(flow: &Flow, difference: &Difference) -> bool {
+    let mut calls = flow.calls.iter().filter(|call| call.writes(difference));
+    difference.store_kind == StoreKind::Requests
+        && calls.any(|call| matches!(call.call.signature, Signature::Action { .. }))
+}
+
+/// Returns whether two calls are equal, and are not known to come from different lines.
+fn is_same_code(one: &FlowCall, other: &FlowCall) -> bool {
+    let sources = one.source.as_ref().zip(other.source.as_ref());
+    one.process == other.process
+        && one.call == other.call
+        && sources.is_none_or(|(one, other)| one == other)
+}
+
+impl<'a> Group<'a> {
+    fn lead(&self) -> &Member<'a> {
+        &self.0[0]
+    }
+
+    /// Returns the member whose cause and owner the finding has.
+    fn explainer(&self) -> &Member<'a> {
+        let lead = self.lead();
+        let mut peers = self
+            .0
+            .iter()
+            .filter(|member| member.is_warning() == lead.is_warning() && member.opens_with(lead));
+        peers
+            .find(|member| member.diagnosis.cause.is_some() || member.is_known_window())
+            .unwrap_or(lead)
+    }
+
+    fn is_warning(&self) -> bool {
+        self.lead().is_warning()
+    }
+
+    fn owner(&self) -> Owner {
+        // A repeat that could have been avoided makes the whole finding the application's.
+        let is_avoidable = |member: &Member<'_>| {
+            let is_own_state = !matches!(member.rank, Rank::Library | Rank::Reason);
+            member.diagnosis.owner == Owner::Application && is_own_state && !member.is_warning()
+        };
+        match &self.explainer().diagnosis.owner {
+            Owner::TradeOff { .. } if self.0.iter().any(is_avoidable) => Owner::Application,
+            owner => owner.clone(),
+        }
+    }
+
+    /// Returns the table to which the errors are confined, if it is a log.
+    fn log(&self) -> Option<&'a String> {
+        let table = &self.lead().window.difference()?.store;
+        let mut errors = self.0.iter().filter(|member| !member.is_warning());
+        let is_confined = errors.all(|member| {
+            member.rank == Rank::Log
+                && member
+                    .window
+                    .difference()
+                    .is_some_and(|row| row.store == *table)
+        });
+        let has_no_other_problem = self
+            .outcomes()
+            .all(|outcome| other_problems(outcome).is_empty());
+        (is_confined && has_no_other_problem && !self.is_warning()).then_some(table)
+    }
+
+    fn outcomes(&self) -> impl Iterator<Item = &'a Outcome> {
+        self.0
+            .iter()
+            .flat_map(|member| member.window.tests.iter().copied())
+    }
+
+    fn priority(&self) -> Priority {
+        let lead = self.lead();
+        let is_unfinished = matches!(lead.window.example().mark, Mark::Lost | Mark::Stuck);
+        Priority {
+            is_warning: self.is_warning(),
+            is_inconclusive: lead.is_inconclusive(),
+            is_log: self.log().is_some(),
+            is_minor: lead.rank > Rank::Rows && !is_unfinished,
+            owner: self.owner(),
+            rank: lead.rank,
+        }
+    }
+
+    fn is_comparable(&self, other: &Self) -> bool {
+        self.is_warning() == other.is_warning()
+            && self.lead().is_inconclusive() == other.lead().is_inconclusive()
+            && self.log() == other.log()
+    }
+
+    /// Returns whether the change that removes this group removes `other` too.
+    fn has_same_fix(&self, other: &Self) -> bool {
+        let [one, two] = [self, other].map(Self::explainer);
+        if self.log().is_some() {
+            return true;
+        }
+        if one.is_race() || two.is_race() {
+            return self.is_same_race(other);
+        }
+        let is_same_job = one.job == two.job;
+        if self.is_warning()
+            && one.warnings[0] == two.warnings[0]
+            && is_same_job
+            && !one.is_unavoidable()
+        {
+            return matches!(
+                one.warnings[0],
+                Some(Warning::Repaired(_) | Warning::Litter)
+            ) || one.window.key.state == two.window.key.state;
+        }
+        if self.owner() != other.owner()
+            || one.diagnosis.shape() != two.diagnosis.shape() && !one.is_unavoidable()
+        {
+            return false;
+        }
+        // One setting closes a library's window for every job.
+        if one.is_known_window() {
+            return one.warnings[0] == two.warnings[0];
+        }
+        // Without a job's name, equal calls for two kinds of message could come from different code.
+        let is_named = |member: &Member<'_>| {
+            member
+                .flow
+                .delivery_before(member.example())
+                .is_some_and(|call| call.job.is_some())
+        };
+        if !is_same_job || !is_named(one) && !one.example().load().is_sample() {
+            return false;
+        }
+        match one.diagnosis.shape() {
+            // A job of a whole application would otherwise get such a finding for each of its calls.
+            Some(Shape::ErrorNotRetried) if one.example().load().is_sample() => true,
+            Some(_) => one.blames_call_of(two),
+            None => {
+                one.window.key.state == two.window.key.state
+                    && one.window.key.kind == two.window.key.kind
+                    && one.window.trigger == two.window.trigger
+                    && one
+                        .target()
+                        .zip(two.target())
+                        .is_some_and(|(one, two)| is_same_code(one, two))
+            }
+        }
+    }
+
+    /// Returns whether both groups show the same two actors in each other's way.
+    fn is_same_race(&self, other: &Self) -> bool {
+        let [one, two] = [self, other].map(Self::explainer);
+        let shares_state = self.0.iter().any(|ours| {
+            ours.window.key.state.address().is_some()
+                && other
+                    .0
+                    .iter()
+                    .any(|theirs| theirs.window.key.state == ours.window.key.state)
+        });
+        // Two deliveries of one message at once are a race too, but a crash is not.
+        let overlaps = |group: &Self| {
+            group
+                .0
+                .iter()
+                .all(|member| member.is_race() || member.window.trigger.fault.overlaps())
+        };
+        if !overlaps(self) || !overlaps(other) {
+            return false;
+        }
+        if one.is_race() != two.is_race() {
+            return one.job == two.job && one.window.key == two.window.key;
+        }
+        let is_mirrored = one.example().against.is_some()
+            && one.example().against == two.example().kind
+            && two.example().against == one.example().kind;
+        // Between two kinds, the side that is held decides which record is damaged.
+        let is_other_side = is_mirrored
+            && (shares_state || one.diagnosis.shape() == two.diagnosis.shape())
+            && self
+                .held_calls()
+                .any(|ours| other.held_calls().any(|theirs| conflict(ours, theirs)));
+        let is_same_place = one.job == two.job
+            && shares_state
+            && self
+                .held_calls()
+                .any(|ours| other.held_calls().any(|theirs| is_same_code(ours, theirs)));
+        let has_same_cause = one.blames_call_of(two)
+            && (one.job == two.job
+                || one
+                    .diagnosis
+                    .cause
+                    .is_some_and(|(_, call)| call.source.is_some()));
+        // A hold that conflicts with nothing has only lined up the actors of another race.
+        let is_side_effect = |member: &Member<'_>| {
+            let race = race::Race::new(member.flow, member.window.example());
+            race.is_some_and(|race| race.conflicts()[0].is_empty())
+        };
+        let is_lined_up = one.window.key.action == two.window.key.action
+            && (&one.window.key.state, one.window.key.kind)
+                == (&two.window.key.state, two.window.key.kind)
+            && [(one, two), (two, one)]
+                .iter()
+                .any(|(race, hold)| race.diagnosis.cause.is_some() && is_side_effect(hold));
+        is_other_side || is_same_place || has_same_cause || is_lined_up
+    }
+
+    fn held_calls(&self) -> impl Iterator<Item = &FlowCall> {
+        self.0.iter().filter_map(Member::target)
+    }
+
+    /// Returns whether both groups lose their work only because nothing retries an error.
+    fn needs_only_retry_too(&self, other: &Self) -> bool {
+        let needs_only_retry = |group: &Self| {
+            let member = group.explainer();
+            member.diagnosis.shape() == Some(Shape::ErrorNotRetried)
+                && member.diagnosis.owner == Owner::Application
+                && !group.is_warning()
+                && group
+                    .outcomes()
+                    .all(|outcome| outcome.second_chance == Some(SecondChance::RetryIsSafe))
+        };
+        needs_only_retry(self)
+            && needs_only_retry(other)
+            && self.lead().window.key.process == other.lead().window.key.process
+    }
+
+    /// Adds the members of `other`, which needs the same fix.
+    fn absorb(&mut self, mut other: Self) {
+        let says_more = |group: &Self| {
+            (
+                group.explainer().diagnosis.cause.is_some(),
+                group.lead().is_race(),
+            )
+        };
+        // The pattern of a race says more than the shape of a second delivery.
+        if says_more(&other) > says_more(self) && self.log().is_none() {
+            std::mem::swap(self, &mut other);
+        }
+        self.0.append(&mut other.0);
+    }
+
+    fn pieces(&self, outcomes: &[Outcome]) -> Vec<Piece> {
+        let mut pieces = Vec::new();
+        for member in &self.0 {
+            for (outcome, warning) in member.window.tests.iter().zip(&member.warnings) {
+                let index = outcomes
+                    .iter()
+                    .position(|other| std::ptr::eq(other, *outcome));
+                let keys =
+                    std::iter::once(member.window.key.clone()).chain(other_problems(outcome));
+                pieces.extend(keys.map(|key| Piece {
+                    outcome: index.expect("a window has only tests from the outcomes"),
+                    job: member.flow.job_at(&outcome.test),
+                    key,
+                    trigger: member.window.trigger,
+                    warning: *warning,
+                }));
+            }
+        }
+        pieces
+    }
+
+    fn to_finding(&self, outcomes: &[Outcome]) -> Finding {
+        let lead = self.lead();
+        let mut keys = indexmap::IndexSet::new();
+        let mut differences: Vec<Difference> = Vec::new();
+        for Member { window, .. } in &self.0 {
+            let is_new = !keys.iter().any(|key: &DamageKey| {
+                (&key.state, key.kind) == (&window.key.state, window.key.kind)
+            });
+            keys.insert(window.key.clone());
             // The columns of one row are separate damage, but only one difference.
             let new = window
                 .differences()
-                .filter(|difference| !differences.contains(*difference));
+                .filter(|difference| is_new && !differences.contains(*difference));
             differences.extend(new.cloned().collect::<Vec<_>>());
         }
-    }
-    let mut seen = BTreeSet::new();
-    let tests = group.iter().flat_map(|member| &member.window.tests);
-    let tests: Vec<&Outcome> = tests
-        .copied()
-        .filter(|outcome| seen.insert(outcome.test.key()))
-        .collect();
-    for key in tests.iter().flat_map(|outcome| damage(outcome).into_keys()) {
-        if key.state.address().is_none() && !keys.contains(&key) {
-            keys.push(key);
+        let pieces = self.pieces(outcomes);
+        let tests: indexmap::IndexSet<usize> = pieces.iter().map(|piece| piece.outcome).collect();
+        let reasons = tests
+            .iter()
+            .flat_map(|index| damage(&outcomes[*index]).into_keys());
+        keys.extend(reasons.filter(|key| matches!(key.state, Damaged::Reason(_))));
+        let counted = pieces
+            .iter()
+            .filter(|piece| self.is_warning() || piece.warning.is_none());
+        let jobs = std::iter::once(&lead.job).chain(counted.map(|piece| &piece.job));
+        let jobs = Vec::from_iter(jobs.cloned().collect::<indexmap::IndexSet<_>>());
+        let warnings = pieces
+            .iter()
+            .filter_map(|piece| piece.warning)
+            .filter(|_| self.is_warning());
+        // The jobs that write to one log have different bugs.
+        let is_explained = self.log().is_none() || jobs.len() == 1;
+        Finding {
+            title: wording::title(lead.flow, &lead.window, &jobs),
+            warnings: Vec::from_iter(warnings.collect::<BTreeSet<_>>()),
+            jobs,
+            damage: keys.into_iter().collect(),
+            shape: self.explainer().diagnosis.shape().filter(|_| is_explained),
+            owner: self.owner(),
+            tests: tests
+                .iter()
+                .map(|index| outcomes[*index].test.clone())
+                .collect(),
+            differences,
+            pieces,
+            explanation: self.explain(is_explained),
         }
     }
-    // A repeat that could have been avoided makes the whole finding the application's.
-    let is_avoidable = |member: &Member<'_>| {
-        let is_own_state = !matches!(member.rank, Rank::Library | Rank::Reason);
-        member.diagnosis.owner == Owner::Application && is_own_state
-    };
-    let owner = match &lead.diagnosis.owner {
-        Owner::TradeOff { .. } if group.iter().any(is_avoidable) => Owner::Application,
-        owner => owner.clone(),
-    };
-    let fix = lead.diagnosis.cause.map(|(shape, blamed)| {
-        let store = differences.first().map(|difference| difference.store_kind);
-        // Advice about requests does not fit an earlier write that only leads to them.
-        let fits = |store: &StoreKind| *store != StoreKind::Requests || blamed.kind.is_request();
-        wording::fix(shape, store.filter(fits)).to_owned()
-    });
-    let kafka = kafka::Suspects::new(flow, lead.window.example(), lead.diagnosis.cause);
-    let (kafka_cause, kafka_fix) = kafka.explain().unzip();
-    Finding {
-        fix: kafka_fix.or(fix),
-        partition: kafka.partition(),
-        title: wording::title(flow, &lead.window),
-        place: Place::of(flow, &lead.window),
-        origin: origin(flow, &lead.window.example().test),
-        damage: keys,
-        shape: lead.diagnosis.shape(),
-        owner,
-        tests: tests.iter().map(|outcome| outcome.test.clone()).collect(),
-        differences,
-        cause: kafka_cause
-            .or_else(|| Some(wording::cause(flow, &lead.window, lead.diagnosis.cause?))),
+
+    fn explain(&self, with_cause: bool) -> Explanation {
+        let Member {
+            flow,
+            window,
+            diagnosis,
+            ..
+        } = self.explainer();
+        let cause = diagnosis.cause.filter(|_| with_cause);
+        let fix = cause.map(|(shape, blamed)| {
+            wording::fix(shape, wording::Medium::of(flow, blamed)).to_owned()
+        });
+        let kafka = kafka::Suspects::new(flow, window.example(), cause);
+        let (kafka_cause, kafka_fix) = kafka.explain().unzip();
+        let race = race::Race::new(flow, window.example()).filter(|_| window.trigger.fault == Race);
+        let errors = self.0.iter().filter(|member| !member.is_warning());
+        let chances = errors.flat_map(|member| {
+            member
+                .window
+                .tests
+                .iter()
+                .map(|outcome| (member.flow, *outcome))
+        });
+        Explanation {
+            when: wording::when(flow, window),
+            place: Place::of(flow, window, cause.map(|(_, blamed)| blamed)),
+            cause: kafka_cause.or_else(|| Some(wording::cause(flow, window, cause?))),
+            conflicts: race.and_then(|race| race.describe()),
+            retry: wording::retry(&chances.collect::<Vec<_>>()),
+            fix: kafka_fix.or(fix),
+            partition: kafka.partition(),
+            log: self.log().cloned(),
+        }
     }
 }
 
-fn origin(flow: &Flow, test: &TestCase) -> Option<(String, NormalizedCall)> {
-    let calls = flow.up_to(test.site.crash_point()?)?;
-    let delivery = calls.iter().rfind(|call| call.kind.is_delivery())?;
-    Some((delivery.job.clone()?, calls.last()?.call.clone()))
+/// Returns the reasons of `outcome` that its differences do not show, such as a missing timeout.
+fn other_problems(outcome: &Outcome) -> Vec<DamageKey> {
+    let is_other = |key: &DamageKey| matches!(key.state, Damaged::Reason(id) if !restates_loss(id));
+    let reasons = damage(outcome).into_keys().filter(is_other);
+    // Without differences, each reason has a window of its own.
+    reasons
+        .filter(|_| !outcome.differences.is_empty())
+        .collect()
 }
 
 impl Finding {
-    /// `rank` is that of the leading damage.
-    fn priority(&self, rank: Rank) -> Priority {
-        let is_unfinished = matches!(self.damage[0].kind, Mark::Lost | Mark::Stuck);
-        Priority {
-            is_inconclusive: self.is_inconclusive(),
-            is_known_window: matches!(self.owner, Owner::Library { .. }),
-            is_minor: rank != Rank::External && !is_unfinished,
-            owner: self.owner.clone(),
-            rank,
-        }
-    }
-
-    /// Returns whether `other` is this bug again, seen from another actor or kind of message. A race
-    /// shows whichever side is held, and a library's window is open for every kind.
-    fn is_same_bug(&self, other: &Self) -> bool {
-        let one = &self.tests[0];
-        let two = &other.tests[0];
-        if self.is_inconclusive() != other.is_inconclusive() {
-            return false;
-        }
-        if one.kind != two.kind && self.is_in_same_job(other) || self.needs_same_retry(other) {
-            return true;
-        }
-        let is_shared = |key: &DamageKey| {
-            other
-                .damage
-                .iter()
-                .any(|other_key| other_key.state == key.state)
-        };
-        let shares_state = self
-            .damage
-            .iter()
-            .any(|key| key.state.address().is_some() && is_shared(key));
-        // The kinds of the two messages of a race. `against` is set only if they differ.
-        let pair = |test: &TestCase| {
-            BTreeSet::from([
-                test.kind.clone(),
-                test.against.clone().or(test.kind.clone()),
-            ])
-        };
-        match (one.fault, two.fault) {
-            // Between two kinds, the side that is held decides which record is damaged.
-            (Race, Race) => {
-                pair(one) == pair(two)
-                    && (shares_state || one.against.is_some() && self.shape == other.shape)
-            }
-            (Race, Redelivered) | (Redelivered, Race) => {
-                self.damage[0] == other.damage[0] && pair(one) == pair(two)
-            }
-            _ => {
-                matches!(self.owner, Owner::Library { .. })
-                    && self.owner == other.owner
-                    && one.kind != two.kind
-            }
-        }
-    }
-
-    /// Returns whether one fault at one call of one job does the same damage in both findings. Many
-    /// requests can lead to a job, and its bug has only one fix.
-    fn is_in_same_job(&self, other: &Self) -> bool {
-        self.origin.is_some()
-            && self.origin == other.origin
-            && self.tests[0].fault == other.tests[0].fault
-            && self.tests[0].against == other.tests[0].against
-            && self.damage[0].state == other.damage[0].state
-            && self.damage[0].kind == other.damage[0].kind
-            && self.shape == other.shape
-            && self.owner == other.owner
-    }
-
-    /// Returns whether both findings say that one sampled job does not retry after an error of one
-    /// dependency. A whole application would otherwise get such a finding for each of its writes.
-    fn needs_same_retry(&self, other: &Self) -> bool {
-        let (Some((job, call)), Some((other_job, other_call))) = (&self.origin, &other.origin)
-        else {
-            return false;
-        };
-        let lacks_retry = |finding: &Self| {
-            finding.shape == Some(Shape::ErrorNotRetried) && finding.tests[0].load().is_sample()
-        };
-        lacks_retry(self)
-            && lacks_retry(other)
-            && self.owner == other.owner
-            && job == other_job
-            && call.dependency == other_call.dependency
-    }
-
-    /// Merges `other`, which is the same bug, into this finding.
-    fn absorb(&mut self, mut other: Self) {
-        // The pattern of a race says more than the shape of a second delivery.
-        if other.shape.is_some()
-            && (self.shape.is_none()
-                || self.tests[0].fault == Redelivered && other.tests[0].fault == Race)
-        {
-            std::mem::swap(self, &mut other);
-        }
-        other.tests.retain(|test| !self.tests.contains(test));
-        other.damage.retain(|key| !self.damage.contains(key));
-        let is_shown = |new: &Difference| {
-            self.differences
-                .iter()
-                .any(|shown| shown.address == new.address)
-        };
-        other.differences.retain(|difference| !is_shown(difference));
-        self.tests.append(&mut other.tests);
-        self.damage.append(&mut other.damage);
-        self.differences.append(&mut other.differences);
-    }
-
     /// Returns whether the tests could not tell if the system does any damage.
     pub fn is_inconclusive(&self) -> bool {
         self.damage[0].kind == Mark::Inconclusive
+    }
+
+    /// Returns whether the finding fails a run by default.
+    pub fn severity(&self) -> Severity {
+        if self.warnings.is_empty() {
+            Severity::Error
+        } else {
+            Severity::Warning
+        }
     }
 }
 
@@ -595,12 +984,13 @@ mod tests {
     #[test]
     fn only_a_repeated_request_needs_an_idempotency_key() {
         let plan = TestPlan {
-            flows: vec![flow("receive, insert a, POST /b, ack")],
+            flows: vec![flow("receive, insert a, select from a, POST /b, ack")],
             ..TestPlan::default()
         };
         let advises_key = |call| {
             let outcome = failed(after(Kill, call), &[(Duplicate, "partner/b")]);
             findings(&plan, &[outcome])[0]
+                .explanation
                 .fix
                 .as_ref()
                 .unwrap()
@@ -669,5 +1059,80 @@ mod tests {
             findings(&plan, &outcomes).len()
         };
         assert_eq!(["report#1", "report"].map(count), [1, 2]);
+    }
+
+    /// Returns a plan with one sampled job for each of `jobs`, which all make `calls`.
+    fn sampled(jobs: &[&str], calls: &str) -> TestPlan {
+        let flows = jobs.iter().map(|job| {
+            let mut flow = flow(calls);
+            flow.kind = Some(format!("{job}#1"));
+            flow.calls[0].job = Some((*job).to_owned());
+            flow
+        });
+        TestPlan {
+            flows: flows.collect(),
+            ..TestPlan::default()
+        }
+    }
+
+    fn in_job(job: &str, mut outcome: Outcome) -> Outcome {
+        outcome.test.kind = Some(format!("{job}#1"));
+        outcome
+    }
+
+    #[test]
+    fn a_race_joins_neither_a_crash_nor_a_race_at_another_place() {
+        let lost = |test| failed(test, &[(Missing, "a")]);
+        let outcomes = [
+            lost(after(Kill, "take")),
+            lost(test(Race, "update b")),
+            failed(test(Race, "update c"), &[]),
+            lost(test(Race, "update a")),
+        ];
+        assert_eq!(
+            describe("take, update b, update c, update a", &outcomes).len(),
+            3
+        );
+    }
+
+    #[test]
+    fn jobs_share_a_finding_only_if_a_retry_is_safe_for_each() {
+        let plan = sampled(&["a", "b", "c"], "receive, update z, ack");
+        let lost = |job, chance| Outcome {
+            second_chance: Some(chance),
+            ..in_job(job, failed(test(Rejected, "update z"), &[(Missing, "z")]))
+        };
+        let repeat = Box::new(crate::for_tests::damaged(Duplicate, "partner/charges"));
+        let outcomes = [
+            lost("a", SecondChance::RetryIsSafe),
+            lost("b", SecondChance::RetryRepeats(repeat)),
+            lost("c", SecondChance::RetryIsSafe),
+        ];
+        let jobs: Vec<_> = findings(&plan, &outcomes)
+            .into_iter()
+            .map(|finding| finding.jobs)
+            .collect();
+        assert_eq!(jobs, [vec!["a", "c"], vec!["b"]]);
+    }
+
+    #[test]
+    fn damage_to_a_log_is_one_error_and_comes_last() {
+        let plan = sampled(
+            &["a", "b", "c"],
+            "receive, insert into trail, update z, ack",
+        );
+        let repeated =
+            |job, call, table| in_job(job, failed(after(Kill, call), &[(Duplicate, table)]));
+        let outcomes = [
+            repeated("a", "insert into trail", "trail"),
+            repeated("b", "insert into trail", "trail"),
+            repeated("c", "update z", "z"),
+        ];
+        let [first, last] = &findings(&plan, &outcomes)[..] else {
+            panic!()
+        };
+        assert_eq!(first.explanation.log, None);
+        assert_eq!(last.explanation.log.as_deref(), Some("trail"));
+        assert_eq!((last.severity(), last.tests.len()), (Severity::Error, 2));
     }
 }

@@ -1,11 +1,11 @@
 //! The release gate of `rehearse explore`. `--accept` saves the findings, and `--check` compares
 //! new findings with the saved ones.
 //!
-//! The gate fails if damage is new or has grown. It also fails if the exploration can see less than
-//! before, because a bug could then hide in the part that it no longer sees.
+//! An entry names a job, its damage and the classes of faults that cause it. It has no calls, counts or
+//! sample numbers, because those change with timing and with harmless edits.
 //!
-//! A *trigger* is the fault, or pair of faults, under which damage occurs. Its *extent* says how
-//! large the damage is, and between which calls the fault causes it.
+//! The gate fails if damage is new. It also fails if the exploration can see less than before, because a
+//! bug could then hide in the part that it no longer sees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -16,15 +16,22 @@ use rehearsal_run::accepted::{AcceptedFile, scalar};
 use serde::Deserialize;
 
 use crate::compare::covers;
-use crate::judge::damage::{DamageKey, Damaged, Extent, Trigger, damage, extents};
+use crate::judge::damage::{Damaged, Trigger, damage};
 use crate::model::effects::{Effect, Fate, updates};
-use crate::model::fault_kind::FaultKind;
+use crate::model::fault_kind::{FaultClass, FaultKind};
 use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
+use crate::model::point::TestCase;
 use crate::model::request::Request;
 use crate::plan::TestPlan;
+use crate::report::finding::{Finding, Piece, findings};
 
-type Faults = BTreeMap<Trigger, Extent>;
+/// New damage is run again in at most this many of its tests.
+const MAX_REPEATS: usize = 3;
+
+type Faults = Trigger<FaultClass>;
+/// The tests that show each harm under each class of faults, as indexes into the outcomes.
+type Found = BTreeMap<Harm, BTreeMap<Faults, BTreeSet<usize>>>;
 
 /// The findings that a team has accepted, and what the exploration saw at that time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -45,45 +52,71 @@ pub struct AcceptedFindings {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entry {
-    damage: Mark,
+    /// The name of a job, a route or a process.
+    job: String,
     state: Damaged,
-    process: String,
-    /// The kind of message, if the manifest has several.
-    #[serde(default)]
-    kind: Option<String>,
-    faults: Faults,
+    damage: Mark,
+    faults: BTreeSet<Faults>,
     /// Why the team accepts the finding. Only people write and read it.
     #[serde(default)]
     reason: Option<String>,
 }
 
+/// One kind of damage that one job does to one part of the state.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Harm {
+    job: String,
+    state: Damaged,
+    damage: Mark,
+}
+
+impl Harm {
+    fn of(piece: &Piece) -> Self {
+        Self {
+            job: piece.job.clone(),
+            state: piece.key.state.clone(),
+            damage: piece.key.kind,
+        }
+    }
+}
+
+impl fmt::Display for Harm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} `{}` in `{}`", self.damage, self.state, self.job)
+    }
+}
+
 impl Entry {
-    fn key(&self) -> DamageKey {
-        DamageKey {
-            process: self.process.clone(),
-            action: self.kind.clone(),
+    fn harm(&self) -> Harm {
+        Harm {
+            job: self.job.clone(),
             state: self.state.clone(),
-            kind: self.damage,
+            damage: self.damage,
         }
     }
 
-    /// Returns whether `key` may be this entry after its state or its process was renamed.
-    fn resembles(&self, key: &DamageKey) -> bool {
-        self.damage == key.kind && (self.process == key.process || self.state == key.state)
+    /// Returns whether `harm` may be this entry after its state or its job was renamed.
+    fn resembles(&self, harm: &Harm) -> bool {
+        self.damage == harm.damage && (self.job == harm.job || self.state == harm.state)
     }
 }
 
 /// An exploration, as far as the gate needs it.
+#[derive(Clone, Copy)]
 pub struct GatedRun<'a> {
     pub plan: &'a TestPlan,
     /// The outcomes, in plan order.
     pub outcomes: &'a [Outcome],
+    /// The outcomes of the [suspects](AcceptedFindings::suspects) after fresh control runs.
+    pub repeated: &'a [Outcome],
     /// The faults that were requested.
     pub faults: &'a [FaultKind],
     /// The processes that were requested. Empty means all.
     pub processes: &'a [RoleName],
     /// Whether each fault was injected every time.
     pub every: bool,
+    /// Whether warnings count like errors.
+    pub denies_warnings: bool,
 }
 
 impl<'a> GatedRun<'a> {
@@ -92,6 +125,8 @@ impl<'a> GatedRun<'a> {
         Self {
             plan,
             outcomes,
+            repeated: &[],
+            denies_warnings: false,
             faults: &request.fault_kinds,
             processes: &request.processes,
             every: request.every,
@@ -122,21 +157,46 @@ impl<'a> GatedRun<'a> {
             && (trigger.then.is_none() || pairs.len() >= self.plan.pairs)
     }
 
-    /// Returns whether the faults of `entry` were injected, and each of those tests has a verdict.
-    fn has_retested(&self, entry: &Entry) -> bool {
-        entry.faults.keys().all(|trigger| {
-            let mut outcomes = self.outcomes.iter().filter(|outcome| {
-                let test = &outcome.test;
-                test.site.owner() == entry.process
-                    && test.kind == entry.kind
-                    && Trigger::of(test) == *trigger
-            });
-            // A fix such as an atomic update leaves no calls that could race.
-            let has_run = trigger.fault == FaultKind::Race
-                || outcomes
-                    .clone()
-                    .any(|outcome| outcome.mark != Mark::Unreached);
-            has_run && outcomes.all(|outcome| outcome.mark != Mark::Inconclusive)
+    /// Returns the damage that can fail the gate.
+    fn found(&self) -> Found {
+        let mut found = Found::new();
+        let findings = findings(self.plan, self.outcomes);
+        let pieces = findings.iter().flat_map(|finding| &finding.pieces);
+        for piece in pieces.filter(|piece| piece.warning.is_none() || self.denies_warnings) {
+            let faults = found.entry(Harm::of(piece)).or_default();
+            faults
+                .entry(piece.trigger.class())
+                .or_default()
+                .insert(piece.outcome);
+        }
+        found
+    }
+
+    /// Returns whether `faults` were injected into `job`, and each of those tests has a verdict.
+    fn has_retested(&self, job: &str, faults: Faults) -> bool {
+        let mut outcomes = self.outcomes.iter().filter(|outcome| {
+            let test = &outcome.test;
+            Trigger::of(test).class() == faults && self.plan.flow_of(test).job_at(test) == job
+        });
+        let has_run = can_be_ruled_out(faults.fault)
+            || outcomes
+                .clone()
+                .any(|outcome| outcome.mark != Mark::Unreached);
+        has_run && outcomes.all(|outcome| outcome.mark != Mark::Inconclusive)
+    }
+
+    /// Returns whether the first few of `tests` have run again, and none has done `harm` then.
+    fn has_refuted(&self, harm: &Harm, tests: &BTreeSet<usize>) -> bool {
+        tests.iter().take(MAX_REPEATS).all(|index| {
+            let key = self.outcomes[*index].test.key();
+            let again = self
+                .repeated
+                .iter()
+                .find(|outcome| outcome.test.key() == key);
+            again.is_some_and(|again| {
+                let has_verdict = again.mark == Mark::Survived || again.mark.is_failure();
+                has_verdict && damage(again).keys().all(|key| key.state != harm.state)
+            })
         })
     }
 
@@ -161,15 +221,23 @@ impl<'a> GatedRun<'a> {
     }
 }
 
+/// Returns whether a fix can leave no place for such a fault. An atomic update leaves no calls that could
+/// race, and a job that holds no lease cannot lose one.
+fn can_be_ruled_out(class: FaultClass) -> bool {
+    matches!(class, FaultClass::Race | FaultClass::Repeat)
+}
+
 /// How one finding or effect compares with the accepted ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
-    /// The damage is not accepted, or has grown.
+    /// The damage is not accepted.
     New,
     /// An effect is no longer compared, or a fault is no longer tested.
     Unchecked,
     /// A job type never ran, and that is not accepted.
     Untested,
+    /// The damage is new, but did not occur again after fresh control runs.
+    NotRepeated,
     Known,
     /// An accepted finding no longer occurs.
     Fixed,
@@ -190,6 +258,7 @@ impl fmt::Display for Status {
             Self::New => "new",
             Self::Unchecked => "no longer checked",
             Self::Untested => "untested",
+            Self::NotRepeated => "not repeated",
             Self::Known => "known",
             Self::Fixed => "fixed",
             Self::Note => "note",
@@ -202,20 +271,15 @@ impl fmt::Display for Status {
 pub struct GateResult {
     /// The results that belong to no finding, ordered by status.
     pub lines: Vec<(Status, String)>,
-    /// For each kind of damage, whether it is new or known. The text is the team's reason for known
-    /// damage, and says what has changed for new damage. It can be empty.
-    pub(crate) damage: BTreeMap<DamageKey, (Status, String)>,
+    /// The status of each harm under each class of faults. The text is the team's reason for known
+    /// damage, and describes new damage. It can be empty.
+    damage: BTreeMap<(Harm, Faults), (Status, String)>,
 }
 
 impl GateResult {
-    /// Returns whether a test has damage, and all of it is accepted.
-    pub fn is_known(&self, outcome: &Outcome) -> bool {
-        let damage = damage(outcome);
-        !damage.is_empty() && damage.keys().all(|key| self.accepts(key))
-    }
-
-    pub(crate) fn accepts(&self, key: &DamageKey) -> bool {
-        matches!(self.damage.get(key), Some((Status::Known, _)))
+    /// Returns the status of `piece` with its text, unless it is a warning that does not count.
+    pub(crate) fn status_of(&self, piece: &Piece) -> Option<&(Status, String)> {
+        self.damage.get(&(Harm::of(piece), piece.trigger.class()))
     }
 
     /// Returns the descriptions of the results that have `status`.
@@ -231,49 +295,60 @@ impl GateResult {
 impl AcceptedFindings {
     /// Compares the findings of `run` with the accepted ones.
     pub fn check(&self, run: &GatedRun<'_>) -> GateResult {
-        let found = extents(&run.plan.flows, run.outcomes);
+        let found = run.found();
         let mut gone = self.gone(run, &found);
-        let mut notes = Vec::new();
-        // Damage is known if its entry covers its extent, or if it is only a further column of an
-        // accepted `update`. All other damage is new.
-        let judged = found.iter().map(|(key, faults)| {
-            let status = if let Some(entry) = self.find(key) {
-                let known = || (Status::Known, entry.reason.clone().unwrap_or_default());
-                growth(entry, faults, run).map_or_else(known, |growth| (Status::New, growth))
-            } else if let Some(entry) = self.entry_of_same_update(key, &found, run) {
-                notes.push((
-                    Status::Note,
-                    format!("`{}` has joined the accepted {}", key.state, entry.key()),
-                ));
-                (Status::Known, entry.reason.clone().unwrap_or_default())
-            } else {
-                // The resemblance is only a hint, so the damage still fails the gate.
-                let renamed = take(&mut gone, |entry| entry.resembles(key));
-                let detail =
-                    |entry: &Entry| format!("if it was only renamed, it replaces {}", entry.key());
-                (Status::New, renamed.map(detail).unwrap_or_default())
-            };
-            (key.clone(), status)
-        });
         let mut result = GateResult {
-            damage: judged.collect(),
-            lines: notes,
+            damage: BTreeMap::new(),
+            lines: Vec::new(),
         };
+        for (harm, faults) in &found {
+            let own = self.find(harm);
+            let entry = own.or_else(|| self.entry_of_same_update(harm, &found, run));
+            if let Some(entry) = entry.filter(|_| own.is_none()) {
+                let note = format!("`{}` has joined the accepted {}", harm.state, entry.harm());
+                result.lines.push((Status::Note, note));
+            }
+            // The resemblance is only a hint, so the damage still fails the gate.
+            let renamed = entry
+                .is_none()
+                .then(|| take(&mut gone, |old| old.resembles(harm)))
+                .flatten();
+            for (class, tests) in faults {
+                let status = match (entry, renamed) {
+                    (Some(entry), _) if entry.faults.contains(class) => {
+                        (Status::Known, entry.reason.clone().unwrap_or_default())
+                    }
+                    _ if run.has_refuted(harm, tests) => (Status::NotRepeated, String::new()),
+                    (Some(_), _) => (
+                        Status::New,
+                        format!("{harm}; it is accepted, but not for `{class}`"),
+                    ),
+                    (None, Some(old)) => (
+                        Status::New,
+                        format!("{harm}; if it was only renamed, it replaces {}", old.harm()),
+                    ),
+                    (None, None) => (Status::New, harm.to_string()),
+                };
+                result.damage.insert((harm.clone(), *class), status);
+            }
+        }
         let effects = self.check_effects(run.plan);
         // Work that no longer happens, or is no longer compared, shows no damage either.
-        gone.retain(|entry| {
-            let mut unchecked = effects
-                .iter()
-                .filter(|(_, status, _)| *status == Status::Unchecked);
-            !unchecked.any(|(effect, ..)| effect.kind == entry.kind) && run.has_retested(entry)
-        });
-        let fixed = gone
+        if effects
             .iter()
-            .map(|entry| (Status::Fixed, entry.key().to_string()));
-        result.lines.extend(fixed);
-        result
-            .lines
-            .extend(effects.into_iter().map(|(_, status, text)| (status, text)));
+            .all(|(status, _)| *status != Status::Unchecked)
+        {
+            let remaining = self
+                .findings
+                .iter()
+                .filter(|entry| found.contains_key(&entry.harm()));
+            let fixed = gone
+                .into_iter()
+                .chain(remaining)
+                .filter_map(|entry| self.describe_fixed(entry, &found, run));
+            result.lines.extend(fixed.map(|text| (Status::Fixed, text)));
+        }
+        result.lines.extend(effects);
         result.lines.extend(self.check_tested(run));
         for (job, reason) in run.plan.coverage.jobs.untested() {
             if !self.untested.contains(job) {
@@ -287,67 +362,134 @@ impl AcceptedFindings {
         result
     }
 
-    /// Returns whether the file has an entry for all damage in `outcome`. Only [`Self::check`] can
-    /// tell whether that damage has grown.
-    pub fn lists(&self, outcome: &Outcome) -> bool {
-        damage(outcome).keys().all(|key| self.find(key).is_some())
+    /// Returns a few tests for each harm that is new. If they show it again after fresh control runs, it
+    /// does not come from an unlucky control run.
+    pub fn suspects(&self, run: &GatedRun<'_>) -> Vec<TestCase> {
+        let result = self.check(run);
+        let mut suspects = BTreeSet::<usize>::new();
+        for (harm, faults) in run.found() {
+            for (class, tests) in faults {
+                // A pair is planned from the outcome of its first fault, and so cannot run by itself.
+                if result.damage[&(harm.clone(), class)].0 == Status::New && class.then.is_none() {
+                    suspects.extend(tests.into_iter().take(MAX_REPEATS));
+                }
+            }
+        }
+        suspects
+            .into_iter()
+            .map(|index| run.outcomes[index].test.clone())
+            .collect()
     }
 
-    fn find(&self, key: &DamageKey) -> Option<&Entry> {
-        self.findings.iter().find(|entry| entry.key() == *key)
+    /// Returns whether the file has an entry for all errors of `finding`.
+    pub fn lists(&self, finding: &Finding) -> bool {
+        finding
+            .pieces
+            .iter()
+            .filter(|piece| piece.warning.is_none())
+            .all(|piece| {
+                self.find(&Harm::of(piece))
+                    .is_some_and(|entry| entry.faults.contains(&piece.trigger.class()))
+            })
+    }
+
+    fn find(&self, harm: &Harm) -> Option<&Entry> {
+        self.findings.iter().find(|entry| entry.harm() == *harm)
+    }
+
+    /// Returns whether `run` has every test of these `faults` that the accepted run had.
+    fn is_repeated_by(&self, run: &GatedRun<'_>, faults: Faults) -> bool {
+        self.tested.iter().all(|(process, triggers)| {
+            // Only single faults are listed as tested.
+            let mut own = triggers.iter().filter(|trigger| {
+                trigger.class()
+                    == Trigger {
+                        then: None,
+                        ..faults
+                    }
+            });
+            own.all(|trigger| {
+                run.is_exhaustive(
+                    process,
+                    Trigger {
+                        then: faults.then.map(|_| trigger.fault),
+                        ..*trigger
+                    },
+                )
+            })
+        })
     }
 
     /// Returns the entries that `run` would have found again, but did not.
-    fn gone(&self, run: &GatedRun<'_>, found: &BTreeMap<DamageKey, Faults>) -> Vec<&Entry> {
+    fn gone(&self, run: &GatedRun<'_>, found: &Found) -> Vec<&Entry> {
         let is_gone = |entry: &&Entry| {
-            !found.contains_key(&entry.key())
+            !found.contains_key(&entry.harm())
                 && entry
                     .faults
-                    .keys()
-                    .all(|trigger| run.is_exhaustive(&entry.process, *trigger))
+                    .iter()
+                    .all(|faults| self.is_repeated_by(run, *faults))
         };
         self.findings.iter().filter(is_gone).collect()
+    }
+
+    /// Describes `entry` if any of its faults no longer causes the damage.
+    fn describe_fixed(&self, entry: &Entry, found: &Found, run: &GatedRun<'_>) -> Option<String> {
+        let harm = entry.harm();
+        let fixed = entry.faults.iter().filter(|faults| {
+            found.get(&harm).is_none_or(|now| !now.contains_key(faults))
+                && self.is_repeated_by(run, **faults)
+                && run.has_retested(&entry.job, **faults)
+        });
+        let fixed: Vec<String> = fixed.map(|faults| format!("`{faults}`")).collect();
+        match fixed.len() {
+            0 => None,
+            count if count == entry.faults.len() => Some(harm.to_string()),
+            _ => Some(format!("{harm}, for {}", fixed.join(" and "))),
+        }
     }
 
     /// Returns the entry that covers the damage to a column which an accepted `update` has gained.
     /// The window and its cause are then the same.
     fn entry_of_same_update(
         &self,
-        key: &DamageKey,
-        found: &BTreeMap<DamageKey, Faults>,
+        harm: &Harm,
+        found: &Found,
         run: &GatedRun<'_>,
     ) -> Option<&Entry> {
-        let address = key.state.address()?;
+        let address = harm.state.address()?;
         let (table, column) = address.rsplit_once('.')?;
-        let flow = run.plan.flows.iter().find(|flow| flow.kind == key.action)?;
-        let mut own = self
-            .effects
-            .iter()
-            .filter(|effect| effect.kind == key.action);
         // An accepted count of attempts must not cover a balance that now grows twice too.
-        if key.kind == Mark::Duplicated || own.any(|effect| effect.address() == address) {
+        if harm.damage == Mark::Duplicated
+            || self
+                .effects
+                .iter()
+                .any(|effect| effect.address() == address)
+        {
             return None;
         }
-        let calls = || flow.calls.iter().map(|call| &call.call);
+        let calls = || {
+            run.plan
+                .flows
+                .iter()
+                .flat_map(|flow| &flow.calls)
+                .map(|call| &call.call)
+        };
         self.findings.iter().find(|entry| {
-            let is_set_together = entry
+            let known = entry
                 .state
                 .address()
-                .and_then(|address| address.rsplit_once('.'))
-                .is_some_and(|(known_table, known)| {
-                    known_table == table
-                        && calls()
-                            .any(|call| updates(call, table, column) && updates(call, table, known))
-                });
-            is_set_together
-                && entry.process == key.process
-                && entry.kind == key.action
-                && found.get(&entry.key()) == found.get(key)
+                .and_then(|address| address.rsplit_once('.'));
+            let is_set_together = known.is_some_and(|(known_table, known)| {
+                known_table == table
+                    && calls()
+                        .any(|call| updates(call, table, column) && updates(call, table, known))
+            });
+            is_set_together && entry.job == harm.job && found.get(&entry.harm()) == found.get(harm)
         })
     }
 
     /// Describes the accepted effects that are lost, renamed or newly ignored.
-    fn check_effects<'a>(&'a self, plan: &'a TestPlan) -> Vec<(&'a Effect, Status, String)> {
+    fn check_effects(&self, plan: &TestPlan) -> Vec<(Status, String)> {
         let coverage = &plan.coverage;
         let tables = coverage
             .compared
@@ -390,7 +532,7 @@ impl AcceptedFindings {
                     )
                 }
             };
-            lines.push((effect, status, text));
+            lines.push((status, text));
         }
         lines
     }
@@ -406,9 +548,12 @@ impl AcceptedFindings {
                 let name = format!("`{trigger}` in `{process}`");
                 if !run.selects(process, *trigger) {
                     skipped.push(name);
-                } else if trigger.fault != FaultKind::Race
-                    // A fix such as an atomic update leaves no calls that could race.
-                    && !tested.get(process).is_some_and(|triggers| triggers.contains(trigger))
+                } else if !can_be_ruled_out(trigger.fault.class())
+                    && !tested
+                        .get(process)
+                        .into_iter()
+                        .flatten()
+                        .any(|now| now.class() == trigger.class())
                 {
                     lines.push((
                         Status::Unchecked,
@@ -429,38 +574,29 @@ impl AcceptedFindings {
 
     /// Accepts the findings of `run`. Keeps the reasons, and whatever `run` did not test.
     pub fn accept(&mut self, run: &GatedRun<'_>) {
-        let found = extents(&run.plan.flows, run.outcomes);
+        let found = run.found();
         let mut gone = self.gone(run, &found);
-        let mut entries: BTreeMap<DamageKey, Entry> = BTreeMap::new();
+        let mut entries: BTreeMap<Harm, Entry> = BTreeMap::new();
         for entry in &self.findings {
             let mut entry = entry.clone();
-            // Only an exhaustive run may shrink an accepted extent, so only its triggers start
-            // afresh.
             entry
                 .faults
-                .retain(|trigger, _| !run.is_exhaustive(&entry.process, *trigger));
-            entries.insert(entry.key(), entry);
+                .retain(|faults| !self.is_repeated_by(run, *faults));
+            entries.insert(entry.harm(), entry);
         }
-        for (key, faults) in found {
-            let entry = entries.entry(key.clone()).or_insert_with(|| Entry {
-                reason: take(&mut gone, |old| old.resembles(&key))
+        for (harm, faults) in found {
+            let entry = entries.entry(harm.clone()).or_insert_with(|| Entry {
+                reason: take(&mut gone, |old| old.resembles(&harm))
                     .and_then(|old| old.reason.clone()),
-                damage: key.kind,
-                state: key.state.clone(),
-                process: key.process.clone(),
-                kind: key.action.clone(),
-                faults: BTreeMap::new(),
+                job: harm.job.clone(),
+                state: harm.state.clone(),
+                damage: harm.damage,
+                faults: BTreeSet::new(),
             });
-            for (trigger, new) in faults {
-                let extent = entry.faults.entry(trigger).or_default();
-                extent.amount = extent.amount.max(new.amount);
-                extent.windows = extent.windows.max(new.windows);
-                // A shard has only some of the tests, so it cannot tell where a window ends.
-                if run.is_exhaustive(&key.process, trigger) {
-                    extent.bounds = new.bounds;
-                    extent.inside = new.inside;
-                }
-            }
+            let repeated = faults
+                .into_iter()
+                .filter(|(_, tests)| !run.has_refuted(&harm, tests));
+            entry.faults.extend(repeated.map(|(faults, _)| faults));
         }
         self.findings = entries
             .into_values()
@@ -484,38 +620,6 @@ impl AcceptedFindings {
             .collect();
         self.ignored = run.plan.coverage.ignored.iter().cloned().collect();
     }
-}
-
-/// Says how the damage under `faults` exceeds its accepted `entry`, if it does.
-fn growth(entry: &Entry, faults: &Faults, run: &GatedRun<'_>) -> Option<String> {
-    faults.iter().find_map(|(trigger, now)| {
-        let Some(accepted) = entry.faults.get(trigger) else {
-            return Some(format!("it is accepted, but not for `{trigger}`"));
-        };
-        // A harmless call inside a window widens it too, but leaves its bounds in place. A shard
-        // has only some of the tests, so it cannot tell where a window ends.
-        let count =
-            |extent: &Extent, name| extent.inside.iter().filter(|call| *call == name).count();
-        if let Some(call) = accepted
-            .bounds
-            .iter()
-            .find(|bound| count(now, *bound) > count(accepted, *bound))
-            && run.is_exhaustive(&entry.process, *trigger)
-        {
-            return Some(format!(
-                "its window for `{trigger}` has grown past `{call}`, where it used to end"
-            ));
-        }
-        let (name, accepted, now) = [
-            ("amount", accepted.amount, now.amount),
-            ("number of windows", accepted.windows, now.windows),
-        ]
-        .into_iter()
-        .find(|(_, accepted, now)| now > accepted)?;
-        Some(format!(
-            "its {name} for `{trigger}` has grown from {accepted} to {now}"
-        ))
-    })
 }
 
 /// Removes and returns the first item that fits, so that it cannot explain a second change.
@@ -559,35 +663,14 @@ impl AcceptedFile for AcceptedFindings {
         };
         let entries = self.findings.iter().map(|entry| {
             let damage = serde_json::json!(entry.damage);
+            let faults: Vec<String> = entry.faults.iter().map(Faults::to_string).collect();
             let mut text = format!(
-                "  - state: {}\n    damage: {}\n    process: {}\n",
+                "  - job: {}\n    state: {}\n    damage: {}\n    faults: [{}]\n",
+                scalar(&entry.job),
                 scalar(&entry.state.to_string()),
                 damage.as_str().unwrap_or_default(),
-                scalar(&entry.process)
+                faults.join(", ")
             );
-            text.extend(
-                entry
-                    .kind
-                    .iter()
-                    .map(|kind| format!("    kind: {}\n", scalar(kind))),
-            );
-            text += "    faults:\n";
-            for (trigger, extent) in &entry.faults {
-                let amount = extent.amount;
-                let windows = extent.windows;
-                let list = |key, names: Vec<&String>| {
-                    let names: Vec<String> = names.into_iter().map(|name| scalar(name)).collect();
-                    let text =
-                        (!names.is_empty()).then(|| format!(", {key}: [{}]", names.join(", ")));
-                    text.unwrap_or_default()
-                };
-                let bounds = list("bounds", extent.bounds.iter().collect());
-                let inside = list("inside", extent.inside.iter().collect());
-                let _ = writeln!(
-                    text,
-                    "      {trigger}: {{ amount: {amount}, windows: {windows}{bounds}{inside} }}"
-                );
-            }
             let reason = entry
                 .reason
                 .iter()
@@ -689,6 +772,8 @@ mod tests {
                 faults: &self.faults,
                 processes: &[],
                 every: false,
+                repeated: &[],
+                denies_warnings: false,
             }
         }
 
@@ -713,85 +798,79 @@ mod tests {
     fn known_damage_passes_if_its_calls_change() {
         let edited = Explored::kills(&[("x", &[MAIL]), ("y", &[MAIL]), ("z", &[])]);
         assert_eq!(edited.compared_with(&duplicate_mail()), [Known]);
-        let result = duplicate_mail().accepted().check(&edited.run());
-        assert!(
-            edited
-                .outcomes
-                .iter()
-                .all(|outcome| outcome.mark == Mark::Survived || result.is_known(outcome))
-        );
     }
 
     #[test]
     fn new_damage_cannot_hide_behind_known_damage() {
         let both = Explored::kills(&[("b", &[MAIL, CHARGE])]);
         assert_eq!(both.compared_with(&duplicate_mail()), [New, Known]);
-        let result = duplicate_mail().accepted().check(&both.run());
-        assert!(!result.is_known(&both.outcomes[0]));
     }
 
     #[test]
-    fn known_damage_must_not_grow() {
-        for grown in [
-            Explored::kills(&[("b", &[MAIL, MAIL])]),
-            Explored::kills(&[("b", &[MAIL]), ("c", &[]), ("d", &[MAIL])]),
-            Explored::new(&[outcome(Kill, "b", &[MAIL]), outcome(Rejected, "b", &[MAIL])]),
-        ] {
-            assert_eq!(grown.compared_with(&duplicate_mail()), [New]);
-        }
+    fn damage_is_known_for_a_whole_class_of_faults() {
+        let under = |fault| Explored::new(&[outcome(Kill, "a", &[]), outcome(fault, "b", &[MAIL])]);
+        assert_eq!(
+            under(FaultKind::LostReply).compared_with(&under(Rejected)),
+            [Known]
+        );
+        assert_eq!(under(Kill).compared_with(&under(FaultKind::Race))[0], New);
         let lost = Explored::kills(&[("b", &[(Missing, "partner/mail")])]);
         assert_eq!(lost.compared_with(&duplicate_mail()), [New, Fixed]);
     }
 
     #[test]
-    fn window_may_get_wider_but_must_keep_its_bounds() {
-        // Each call is followed by a kill, which repeats the mail if the call is in `window`.
-        let explored = |calls: &str, window: &[&str]| {
-            let kill = |call| {
-                failed(
-                    after(Kill, call),
-                    if window.contains(&call) { &[MAIL] } else { &[] },
-                )
-            };
-            let mut explored = Explored::new(&calls.split(", ").map(kill).collect::<Vec<_>>());
-            explored.plan.flows = vec![flow(calls)];
+    fn an_entry_does_not_depend_on_the_number_of_a_sample() {
+        let sample = |kind: &str| {
+            let mut lost = failed(after(Kill, "take"), &[(Missing, "a")]);
+            lost.test.kind = Some(kind.to_owned());
+            let mut explored = Explored::new(&[lost]);
+            explored.plan.flows = vec![flow("take, insert a")];
+            explored.plan.flows[0].kind = Some(kind.to_owned());
             explored
         };
-        let before = explored("receive, POST /mail, insert sent, ack", &["POST /mail"]);
-        for (calls, window, status) in [
-            (
-                "receive, POST /mail, insert log, insert sent, ack",
-                &["POST /mail", "insert log"][..],
-                Known,
-            ),
-            (
-                "receive, POST /mail, insert done, ack",
-                &["POST /mail"],
-                Known,
-            ),
-            (
-                "receive, POST /mail, insert sent, ack",
-                &["POST /mail", "insert sent"],
-                New,
-            ),
-            // The new bound has the same short name as the old one.
-            (
-                "receive, POST /mail, insert sent, insert sent (b), ack",
-                &["POST /mail", "insert sent"],
-                New,
-            ),
-        ] {
-            assert_eq!(
-                explored(calls, window).compared_with(&before),
-                [status],
-                "{calls}"
-            );
-        }
-        let accepted = before.accepted();
+        assert_eq!(sample("ship#2").compared_with(&sample("ship#1")), [Known]);
+        assert_eq!(sample("pack#1").compared_with(&sample("ship#1")), [New]);
+    }
+
+    #[test]
+    fn new_damage_passes_only_if_a_repeat_has_a_verdict_without_it() {
+        let accepted = Explored::kills(&[("b", &[])]).accepted();
+        let new = Explored::kills(&[("b", &[MAIL])]);
         assert_eq!(
-            parse::<AcceptedFindings>(&accepted.to_yaml()).unwrap(),
-            accepted
+            accepted.suspects(&new.run()),
+            [new.outcomes[0].test.clone()]
         );
+        let status = |again: Outcome| {
+            let result = accepted.check(&GatedRun {
+                repeated: &[again],
+                ..new.run()
+            });
+            result.damage.into_values().next().unwrap().0
+        };
+        let survived = outcome(Kill, "b", &[]);
+        assert_eq!(status(survived.clone()), Status::NotRepeated);
+        assert_eq!(status(outcome(Kill, "b", &[MAIL])), New);
+        assert_eq!(
+            status(Outcome {
+                mark: Mark::Unreached,
+                ..survived
+            }),
+            New
+        );
+    }
+
+    #[test]
+    fn a_warning_needs_an_entry_only_if_warnings_are_denied() {
+        let refused = Explored::new(&[outcome(FaultKind::PermanentError, "b", &[(Missing, "a")])]);
+        let count = |denies_warnings| {
+            GatedRun {
+                denies_warnings,
+                ..refused.run()
+            }
+            .found()
+            .len()
+        };
+        assert_eq!([false, true].map(count), [0, 1]);
     }
 
     #[test]
@@ -800,7 +879,6 @@ mod tests {
         broken.outcomes[1].mark = Mark::Error;
         assert_eq!(broken.accepted().findings, []);
         let result = duplicate_mail().accepted().check(&broken.run());
-        assert!(!result.is_known(&broken.outcomes[1]));
         assert_eq!(result.lines, [], "the finding is not fixed either");
     }
 
@@ -938,6 +1016,8 @@ mod tests {
             faults: &[],
             processes: &[],
             every: false,
+            repeated: &[],
+            denies_warnings: false,
         };
         let mut accepted = AcceptedFindings::default();
         assert_eq!(

@@ -3,6 +3,7 @@
 use rehearsal_run::finding::{Fact, Location};
 
 use crate::judge::damage::Window;
+use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{Flow, FlowCall, Source};
 
 /// The code around a fault.
@@ -13,12 +14,18 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    pub(crate) fn of(flow: &Flow, window: &Window<'_>) -> Option<Self> {
+    /// In a race, the place includes the `blamed` call, which can be far from the held one.
+    pub(crate) fn of(flow: &Flow, window: &Window<'_>, blamed: Option<&FlowCall>) -> Option<Self> {
         let test = &window.example().test;
         let source = |call: Option<&FlowCall>| call?.source.clone();
         let bounds = window.bounds(flow);
         if test.fault.kills() && bounds != [None, None] {
             Self::between(bounds.map(source))
+        } else if test.fault == FaultKind::Race
+            && source(blamed).is_some()
+            && source(flow.target(test)).is_some()
+        {
+            Self::between([blamed, flow.target(test)].map(source))
         } else {
             source(flow.target(test)).map(|source| Self::new("at", source))
         }
@@ -48,9 +55,9 @@ impl Place {
         }
     }
 
-    /// Returns the summary, followed by each line of code.
+    /// Returns each line of code, or else says which library makes the calls.
     pub(crate) fn fact(&self) -> Fact {
-        let mut lines = vec![self.summary.clone()];
+        let mut lines = Vec::new();
         for source in &self.sources {
             if let Source::Line {
                 file,
@@ -68,6 +75,9 @@ impl Place {
                 let separator = if excerpt.is_empty() { "" } else { ": " };
                 lines.push(format!("{file}:{line}{function}{separator}{excerpt}"));
             }
+        }
+        if lines.len() < self.sources.len() {
+            lines.insert(0, self.summary.clone());
         }
         Fact::new("where", lines.join("\n"))
     }
@@ -127,10 +137,7 @@ mod tests {
         assert_eq!(summary([celery(), celery()]).unwrap(), "inside Celery");
         assert_eq!(summary([None, None]), None);
         let place = Place::between([None, line(7)]).unwrap();
-        assert_eq!(
-            place.fact().text,
-            "before `views.py:7`\nshop/views.py:7 in create: order.save()"
-        );
+        assert_eq!(place.fact().text, "shop/views.py:7 in create: order.save()");
         assert_eq!(place.locations().len(), 1);
     }
 }

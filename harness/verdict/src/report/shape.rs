@@ -1,17 +1,20 @@
 //! Recognizes the *shape* of a bug from the calls around its window, and says whose problem it is.
-//! Advice follows from the shape, so a doubtful case gets none.
+//!
+//! Each shape has a function that proves it. Advice follows from the shape, so a window gets none if no
+//! function or several of them match. Those for races are in `race`.
 
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{Signature, Verb};
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
-use crate::compare::{Difference, DifferenceKind, Direction};
+use crate::compare::{Difference, DifferenceKind, Direction, Extra};
 use crate::judge::damage::Window;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Event, Flow, FlowCall};
 use crate::model::mark::Mark;
-use crate::model::outcome::{FollowUp, Outcome, ReasonId};
-use crate::plan::race::{is_proven, last_read, pattern};
+use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
+use crate::plan::race::{conflict, is_read, uses};
+use crate::report::race::Race;
 
 /// The reasons that show a shape by themselves. The call that got the fault is then to blame.
 const EVIDENT_SHAPES: [(ReasonId, Shape); 3] = [
@@ -21,7 +24,13 @@ const EVIDENT_SHAPES: [(ReasonId, Shape); 3] = [
 ];
 
 /// A shape, and the call that is to blame.
-type Cause<'a> = (Shape, &'a FlowCall);
+pub(crate) type Cause<'a> = (Shape, &'a FlowCall);
+
+/// Returns the only cause that has proved itself.
+pub(crate) fn only<const N: usize>(causes: [Option<Cause<'_>>; N]) -> Option<Cause<'_>> {
+    let mut proven = causes.into_iter().flatten();
+    proven.next().filter(|_| proven.next().is_none())
+}
 
 /// Who can remove a finding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,8 +43,10 @@ pub enum Owner {
         name: String,
         /// What the library does in the window.
         behavior: String,
-        /// The setting that closes the window.
+        /// The setting that closes the window, or else a way to live with it.
         fix: String,
+        /// Whether no setting closes the window.
+        is_unavoidable: bool,
     },
     /// Nobody, because the service cannot recognize a repeated request.
     TradeOff {
@@ -81,6 +92,9 @@ impl<'a> Diagnosis<'a> {
         // A library's setting protects against a crash. It does not retry a job that has failed.
         if let Some(target) = flow.target(&window.example().test)
             && window.trigger.fault.fails_call()
+            && flow
+                .unrecorded_delivery(&window.example().sequence)
+                .is_none()
             && cause.is_some_and(|(_, call)| {
                 owner.is_some() && !is_delivery_or_its_record(flow, call, target)
             })
@@ -117,26 +131,12 @@ fn is_delivery_or_its_record(flow: &Flow, delivery: &FlowCall, target: &FlowCall
 }
 
 fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> {
-    let mut libraries = flow.libraries.iter();
-    let library = libraries.find(|library| library.dependency == blamed.call.dependency)?;
-    // A preset names a command, an action, or a part of the name of a table or a function.
-    let names: Vec<String> = match blamed.call.facts.statements() {
-        [] => vec![blamed.call.to_string()],
-        statements => statements
-            .iter()
-            .flat_map(|facts| facts.sources.iter().chain(&facts.first_selected))
-            .cloned()
-            .collect(),
-    };
-    let is_named = |text: &String| names.iter().any(|name| name.contains(text));
-    let window = library
-        .windows
-        .iter()
-        .find(|window| window.shape == shape && window.after.iter().any(is_named))?;
+    let (library, window) = flow.known_window(shape, blamed)?;
     Some(Owner::Library {
         name: library.name.clone(),
         behavior: window.behavior.clone(),
         fix: window.fix.clone(),
+        is_unavoidable: window.unavoidable,
     })
 }
 
@@ -150,11 +150,16 @@ fn failed_library_call(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     let is_to_blame = test.fault.fails_call()
         && test.then.is_none()
         && matches!(window.key.kind, Mark::Lost | Mark::Stuck)
-        && is_around_job(flow, target);
+        && !test.fault.dooms_job()
+        && window.tests.iter().all(|outcome| {
+            flow.target(&outcome.test)
+                .is_some_and(|call| is_around_job(flow, call))
+        });
     is_to_blame.then(|| Owner::Library {
         name: library.name.clone(),
         behavior: "gives up on a job if one of its own calls fails".to_owned(),
         fix: "enqueue unfinished work again from a periodic task".to_owned(),
+        is_unavoidable: true,
     })
 }
 
@@ -185,11 +190,7 @@ fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     let is_unavoidable = |outcome: &&Outcome| {
         let request = flow.repeatable_request(&outcome.test);
         // Accepting the repeat would leave the endless wait, so the test would still fail.
-        let lacks_timeout = outcome
-            .reasons
-            .iter()
-            .any(|reason| reason.id == ReasonId::NoTimeout);
-        !lacks_timeout
+        !outcome.has_reason(ReasonId::NoTimeout)
             && outcome.test.then.is_none()
             && request.is_some_and(|request| request.writes(difference))
     };
@@ -200,6 +201,29 @@ fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     is_trade_off.then(|| Owner::TradeOff {
         service: difference.store.clone(),
     })
+}
+
+/// What has gone wrong in a window. Each is explained by other shapes.
+#[derive(Clone, Copy)]
+enum Symptom<'a, 'w> {
+    /// The work was acknowledged while its call was held.
+    Overtaken,
+    /// Work was done twice.
+    Repeated,
+    /// This claim or lock was never given back.
+    Kept(&'a FlowCall),
+    /// A value is wrong, and not just left as it was.
+    WrongValue(&'w Difference),
+    /// Work is missing. This call had taken its message off the queue, and nothing has retried it.
+    Dropped(&'a FlowCall),
+    /// Work is missing after an error, and nothing has retried it.
+    GivenUp,
+    /// Work is missing although it was tried again, or would be by a poll. The `opening` write has taken
+    /// effect, but the `closing` call never followed.
+    Skipped {
+        opening: &'a FlowCall,
+        closing: &'a FlowCall,
+    },
 }
 
 /// The calls around a window.
@@ -247,57 +271,241 @@ impl<'a, 'w> Suspects<'a, 'w> {
         self.flow.target(&self.window.example().test)
     }
 
-    fn has_reason(&self, id: ReasonId) -> bool {
-        self.window
-            .example()
-            .reasons
-            .iter()
-            .any(|reason| reason.id == id)
-    }
-
-    /// The first rule that applies decides, even if it then finds no call to blame.
     fn cause(&self) -> Option<Cause<'a>> {
         let example = self.window.example();
-        let is_duplicate = self.window.key.kind == Mark::Duplicated;
-        if let Some((_, shape)) = EVIDENT_SHAPES.iter().find(|(id, _)| self.has_reason(*id)) {
+        if let Some((_, shape)) = EVIDENT_SHAPES
+            .iter()
+            .find(|(id, _)| example.has_reason(*id))
+        {
             return Some((*shape, self.target()?));
         }
-        if example.test.awaits_acknowledgment && !is_duplicate {
-            let mut effects = self.rest.iter().chain(&self.done).copied();
-            let acknowledgment = effects.find(|call| call.kind == CallKind::Acknowledge)?;
-            return Some((Shape::AcknowledgedTooEarly, acknowledgment));
-        }
         if example.test.fault == FaultKind::Race {
-            return self.cause_of_race();
+            let mut differences: Vec<&Difference> = example.differences.iter().collect();
+            // A request shows only the result of a race. Its cause is in the state that both actors share.
+            differences.sort_by_key(|difference| difference.store_kind == StoreKind::Requests);
+            return Race::new(self.flow, example)?.cause(&differences);
         }
-        // A retry cannot save such a job, so the advice of the other shapes does not apply.
-        if example.test.fault.dooms_job() && !is_duplicate {
+        let symptom = self.symptom()?;
+        only([
+            self.acknowledged_too_early(symptom),
+            self.marked_too_early(symptom),
+            self.two_writes(symptom),
+            self.commit_without_enqueue(symptom),
+            self.enqueue_before_commit(symptom),
+            self.not_idempotent(symptom),
+            self.claim_not_released(symptom),
+            self.error_not_retried(symptom),
+        ])
+    }
+
+    fn symptom(&self) -> Option<Symptom<'a, 'w>> {
+        let example = self.window.example();
+        let is_duplicate = self.window.key.kind == Mark::Duplicated;
+        if example.test.awaits_acknowledgment && !is_duplicate {
+            return Some(Symptom::Overtaken);
+        }
+        // If the job is stuck, a count that is too high is a side effect, such as that of its attempts.
+        if is_duplicate && (example.mark != Mark::Stuck || self.uncommitted_enqueue().is_some()) {
+            return Some(Symptom::Repeated);
+        }
+        // A retry cannot save a job that is doomed, so no advice fits it. Any other damage from two
+        // deliveries at once has too many possible causes.
+        if example.test.fault.dooms_job() || self.window.trigger.fault.overlaps() {
             return None;
         }
-        if let Some(enqueue) = self.uncommitted_enqueue().filter(|_| is_duplicate) {
-            return Some((Shape::EnqueueBeforeCommit, enqueue));
-        }
-        // If the job is stuck, a count that is too high is a symptom, such as that of its attempts.
-        if is_duplicate && example.mark != Mark::Stuck {
-            return Some((Shape::NotIdempotent, self.repeated_write()?));
-        }
-        // Any other damage from two deliveries at once has too many possible causes.
-        if self.window.trigger.fault.overlaps() {
-            return None;
+        if let Some(delivery) = self.flow.unrecorded_delivery(&example.sequence) {
+            return Some(Symptom::Dropped(delivery));
         }
         if let Some(claim) = self.claim() {
-            return self.cause_of_kept_claim(claim);
+            return Some(Symptom::Kept(claim));
         }
         if example.mark == Mark::Stuck {
             return None;
         }
-        match self.window.difference() {
-            Some(difference) if !self.is_loss() => match self.cause_of_wrong_value(difference) {
-                None if self.is_left_unwritten(difference) => self.cause_of_loss(),
-                cause => cause,
-            },
-            _ => self.cause_of_loss(),
+        let wrong = self.window.difference().filter(|_| !self.is_loss());
+        match wrong {
+            Some(difference)
+                if self.is_rewritten(difference)
+                    || self.is_split()
+                    || !self.is_left_unwritten(difference) =>
+            {
+                Some(Symptom::WrongValue(difference))
+            }
+            _ => self.loss(),
         }
+    }
+
+    fn loss(&self) -> Option<Symptom<'a, 'w>> {
+        let is_retried = self.is_retried();
+        if let Some(removal) = self.removal().filter(|_| !is_retried) {
+            return Some(Symptom::Dropped(removal));
+        }
+        let opening = self.opening_write();
+        if self.window.trigger.fault.fails_call()
+            && !is_retried
+            && !(self.is_polling() && opening.is_some())
+        {
+            return Some(Symptom::GivenUp);
+        }
+        let closing = self
+            .closing
+            .filter(|closing| !self.is_made_as_usual(closing))?;
+        Some(Symptom::Skipped {
+            opening: opening?,
+            closing,
+        })
+    }
+
+    fn acknowledged_too_early(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        let is_acknowledgment = |call: &&FlowCall| call.kind == CallKind::Acknowledge;
+        let blamed = match symptom {
+            Symptom::Overtaken => self
+                .rest
+                .iter()
+                .chain(&self.done)
+                .copied()
+                .find(is_acknowledgment)?,
+            Symptom::Dropped(removal) if !self.is_in_database(removal) => {
+                // If an acknowledgment lies inside the window, it is to blame instead of the delivery.
+                let length = self
+                    .window
+                    .positions
+                    .clone()
+                    .map_or(0, |positions| positions.count() - 1);
+                let mut inside = self
+                    .rest
+                    .iter()
+                    .copied()
+                    .take(length)
+                    .filter(is_acknowledgment);
+                let later = inside.find(|call| call.call.dependency == removal.call.dependency);
+                let is_unrecorded = self
+                    .flow
+                    .unrecorded_delivery(&self.window.example().sequence)
+                    .is_some();
+                later
+                    .filter(|_| removal.kind.is_delivery() && !is_unrecorded)
+                    .unwrap_or(removal)
+            }
+            _ => return None,
+        };
+        Some((Shape::AcknowledgedTooEarly, blamed))
+    }
+
+    fn marked_too_early(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        let blamed = match symptom {
+            Symptom::Dropped(removal) if self.is_in_database(removal) => removal,
+            Symptom::Skipped { opening, closing }
+                if !self.is_split() && (closing.kind != CallKind::Enqueue || self.is_polling()) =>
+            {
+                opening
+            }
+            _ => return None,
+        };
+        Some((Shape::MarkedTooEarly, blamed))
+    }
+
+    fn two_writes(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        let is_partial = match symptom {
+            Symptom::Skipped { .. } => true,
+            Symptom::WrongValue(difference) => !self.is_rewritten(difference),
+            _ => false,
+        };
+        (is_partial && self.is_split()).then_some((Shape::TwoWrites, *self.done.last()?))
+    }
+
+    fn commit_without_enqueue(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        let Symptom::Skipped { opening, closing } = symptom else {
+            return None;
+        };
+        let is_proven = closing.kind == CallKind::Enqueue && !self.is_polling() && !self.is_split();
+        is_proven.then_some((Shape::CommitWithoutEnqueue, opening))
+    }
+
+    fn enqueue_before_commit(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        let enqueue = self
+            .uncommitted_enqueue()
+            .filter(|_| matches!(symptom, Symptom::Repeated))?;
+        Some((Shape::EnqueueBeforeCommit, enqueue))
+    }
+
+    fn not_idempotent(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        let blamed = match symptom {
+            Symptom::Repeated if self.uncommitted_enqueue().is_none() => self.repeated_write()?,
+            Symptom::WrongValue(difference) if self.is_rewritten(difference) => self.done.last()?,
+            _ => return None,
+        };
+        Some((Shape::NotIdempotent, blamed))
+    }
+
+    fn claim_not_released(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        match symptom {
+            Symptom::Kept(claim) if !self.has_ended_for_good(claim) => {
+                Some((Shape::ClaimNotReleased, claim))
+            }
+            _ => None,
+        }
+    }
+
+    fn error_not_retried(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {
+        let target = self.target()?;
+        let is_proven = match symptom {
+            // A caller that awaits no reply, as after a publish without confirms, sees no error.
+            Symptom::GivenUp => target.is_awaited,
+            Symptom::Kept(claim) => self.has_ended_for_good(claim),
+            _ => false,
+        };
+        is_proven.then_some((Shape::ErrorNotRetried, target))
+    }
+
+    fn is_in_database(&self, call: &FlowCall) -> bool {
+        self.flow.databases.contains(&call.call.dependency)
+    }
+
+    /// Returns whether an error has ended a job that its broker no longer has, so that no attempt could
+    /// take over its `claim`.
+    fn has_ended_for_good(&self, claim: &FlowCall) -> bool {
+        claim.kind == CallKind::Write
+            && self
+                .removal()
+                .is_some_and(|call| !self.is_in_database(call))
+            && self.window.trigger.fault.fails_call()
+            && !self.is_retried()
+    }
+
+    /// A relay or a scheduler finds its work in the state, so its first write marks that work.
+    fn is_polling(&self) -> bool {
+        let mut servers = self.flow.servers.iter();
+        !servers.any(|server| server.as_str() == self.window.key.process)
+            && !self.done.iter().any(|call| call.kind.is_delivery())
+    }
+
+    /// Returns the call that opens the window, if it is the application's own write.
+    fn opening_write(&self) -> Option<&'a FlowCall> {
+        let opening = self.done.last().copied();
+        opening.filter(|call| {
+            matches!(call.kind, CallKind::Write | CallKind::Lock)
+                && !self.flow.is_library_call(call)
+        })
+    }
+
+    /// Returns whether the call that opens the window has written the wrong value, and was repeated.
+    fn is_rewritten(&self, difference: &Difference) -> bool {
+        difference.kind != DifferenceKind::MissingExpiry
+            && self.done.last().is_some_and(|opening| {
+                uses(opening, difference) && self.occurs_after_fault(opening)
+            })
+    }
+
+    /// Returns whether one transaction could hold the calls on both sides of the window. None can hold a
+    /// request that lies between them.
+    fn is_split(&self) -> bool {
+        let is_own =
+            |call: &FlowCall| call.kind == CallKind::Enqueue || !self.flow.is_library_call(call);
+        self.done
+            .last()
+            .is_some_and(|opening| is_own(opening) && self.are_writes_to_one_store(opening))
+            && !self.has_lost_own_request()
     }
 
     /// Returns the enqueue of a request if the window lies between it and the commit of new rows.
@@ -323,6 +531,10 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .last()
             .is_some_and(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge);
         self.window.key.kind == Mark::Lost
+            || self
+                .window
+                .difference()
+                .is_some_and(|difference| difference.extra == Some(Extra::Undeleted))
             || (has_not_begun && self.window.example().mark == Mark::Lost)
     }
 
@@ -337,53 +549,26 @@ impl<'a, 'w> Suspects<'a, 'w> {
         last_write.is_some_and(|write| !has_call(&self.window.example().sequence, write))
     }
 
-    fn cause_of_race(&self) -> Option<Cause<'a>> {
-        let example = self.window.example();
-        let point = example.test.site.crash_point()?;
-        if self.has_reason(ReasonId::UniqueViolation) {
-            return Some((Shape::CheckThenAct, last_read(self.flow, point)?));
-        }
-        let held = self.target()?;
-        pattern(self.flow, point, self.window.difference()?)
-            .filter(|cause| is_proven(*cause, held, &example.sequence))
-    }
-
-    fn cause_of_kept_claim(&self, claim: &'a FlowCall) -> Option<Cause<'a>> {
-        // If the error has ended a job that its broker no longer has, no attempt could take over.
-        let is_gone = self
-            .removal()
-            .is_some_and(|call| !self.flow.databases.contains(&call.call.dependency));
-        let has_failed = self.window.example().test.fault.fails_call() && !self.is_retried();
-        if claim.kind == CallKind::Write && is_gone && has_failed {
-            return Some((Shape::ErrorNotRetried, self.target()?));
-        }
-        Some((Shape::ClaimNotReleased, claim))
-    }
-
-    /// Blames the call that opens the window if it wrote the wrong value and was repeated, or if it
-    /// is the first of two writes that one transaction could hold.
-    fn cause_of_wrong_value(&self, difference: &Difference) -> Option<Cause<'a>> {
-        let opening = *self.done.last()?;
-        if difference.kind != DifferenceKind::MissingExpiry
-            && opening.writes(difference)
-            && self.occurs_after_fault(opening)
-        {
-            return Some((Shape::NotIdempotent, opening));
-        }
-        // No transaction can hold a request that lies between the two writes.
-        let is_split = self.are_writes_to_one_store(opening) && !self.has_lost_own_request();
-        is_split.then_some((Shape::TwoWrites, opening))
-    }
-
     /// Returns the call to blame for a duplicate. That is usually the last write to the damaged
     /// state before the window, or else the call that opens the window.
     fn repeated_write(&self) -> Option<&'a FlowCall> {
         let difference = self.window.difference()?;
         let is_write =
             |call: &&FlowCall| !call.kind.is_delivery() && call.kind != CallKind::Acknowledge;
-        // A write can cause other work, but a request changes only its own service.
-        let may_cause = |call: &&FlowCall| {
-            !call.kind.is_request() || call.call.dependency.as_str() == difference.store
+        // A request changes only its own service. A write causes other work only if something reads it.
+        let may_cause = |call: &&FlowCall| match call.kind {
+            CallKind::Request | CallKind::IdempotentRequest => {
+                call.call.dependency.as_str() == difference.store
+            }
+            CallKind::Enqueue => true,
+            _ => {
+                let mut readers = self.flow.calls.iter();
+                uses(call, difference)
+                    || difference.store_kind == StoreKind::Queue
+                        && difference.store.split('/').next() == Some(call.call.dependency.as_str())
+                    || call.call.facts.calls_function()
+                    || readers.any(|reader| is_read(reader) && conflict(reader, call))
+            }
         };
         // A library's record of a delivery is not what the job repeats.
         let is_own =
@@ -439,6 +624,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
             CallKind::Lock => own.any(|difference| difference.kind == DifferenceKind::Unexpected),
             // A status such as `sending` is neither the first nor the last value of its column.
             CallKind::Write => own.any(|difference| {
+                if difference.kind == DifferenceKind::Unexpected {
+                    return self.is_claim_of_row(opening, difference);
+                }
                 // A new row that the very next write completes guards no work.
                 let is_insert = opening.call.facts.inserts();
                 let completions = usize::from(is_insert);
@@ -457,81 +645,24 @@ impl<'a, 'w> Suspects<'a, 'w> {
         is_claim.then_some(opening)
     }
 
+    /// Returns whether `opening` marks a row of a table that serves as a queue: the process does its work
+    /// next, and then deletes the row.
+    fn is_claim_of_row(&self, opening: &FlowCall, row: &Difference) -> bool {
+        let deletes = |call: &FlowCall| {
+            let mut statements = call.call.facts.statements().iter();
+            call.writes(row) && statements.any(|statement| statement.verb == Verb::Delete)
+        };
+        let mut statements = opening.call.facts.statements().iter();
+        statements.any(|statement| !statement.updated.is_empty())
+            && self.rest.iter().skip(1).any(|later| deletes(later))
+    }
+
     /// Returns whether the job has made a write of its own before the call that opens the window.
     fn has_earlier_write(&self) -> bool {
         let earlier = self.done.iter().rev().skip(1);
         earlier
             .take_while(|call| !call.kind.is_delivery())
             .any(|call| call.kind == CallKind::Write && !self.flow.is_library_call(call))
-    }
-
-    /// Explains work that was never done. The first of these cases that applies decides:
-    ///
-    /// 1. The message had already left its queue, and the work was not retried.
-    /// 2. A call failed, and the work was not retried.
-    /// 3. The write that opens the window took effect, but the closing call never followed.
-    fn cause_of_loss(&self) -> Option<Cause<'a>> {
-        let is_retried = self.is_retried();
-        if let Some(removal) = self.removal()
-            && !is_retried
-        {
-            let is_row = self.flow.databases.contains(&removal.call.dependency);
-            let shape = if is_row {
-                Shape::MarkedTooEarly
-            } else {
-                Shape::AcknowledgedTooEarly
-            };
-            // If an acknowledgment lies inside the window, it is to blame instead of the delivery.
-            let length = self
-                .window
-                .positions
-                .clone()
-                .map_or(0, |positions| positions.count() - 1);
-            let mut inside = self.rest.iter().copied().take(length);
-            let later = inside.find(|call| {
-                call.kind == CallKind::Acknowledge
-                    && call.call.dependency == removal.call.dependency
-            });
-            return Some((
-                shape,
-                later
-                    .filter(|_| removal.kind.is_delivery())
-                    .unwrap_or(removal),
-            ));
-        }
-        let opening = self.done.last().copied();
-        let opening = opening.filter(|call| matches!(call.kind, CallKind::Write | CallKind::Lock));
-        let process = &self.window.key.process;
-        // A relay or a scheduler finds its work in the state, so its first write marks that work.
-        let is_polling = !self
-            .flow
-            .servers
-            .iter()
-            .any(|server| server.as_str() == process)
-            && !self.done.iter().any(|call| call.kind.is_delivery());
-        if self.window.trigger.fault.fails_call()
-            && !is_retried
-            && !(is_polling && opening.is_some())
-        {
-            let target = self.target()?;
-            // A caller that awaits no reply, as after a publish without confirms, sees no error.
-            return target
-                .is_awaited
-                .then_some((Shape::ErrorNotRetried, target));
-        }
-        let opening = opening?;
-        // Each of the remaining shapes says that this call never follows.
-        let closing = self
-            .closing
-            .filter(|closing| !self.is_made_as_usual(closing))?;
-        let shape = if self.are_writes_to_one_store(opening) && !self.has_lost_own_request() {
-            Shape::TwoWrites
-        } else if closing.kind == CallKind::Enqueue && !is_polling {
-            Shape::CommitWithoutEnqueue
-        } else {
-            Shape::MarkedTooEarly
-        };
-        Some((shape, opening))
     }
 
     /// Returns the call that has taken the message off its queue when the window opens.
@@ -582,16 +713,39 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     /// Returns whether the process started its work again after the fault.
     fn is_retried(&self) -> bool {
+        // If a second run does not help after a write of the job, that write is what stops it.
+        let chance = self.window.example().second_chance.as_ref();
+        if chance.is_some_and(SecondChance::is_in_vain) && self.opening_write().is_some() {
+            return true;
+        }
         let delivery = self
             .done
             .iter()
             .copied()
             .rfind(|call| call.kind.is_delivery());
         let first = self.flow.calls_of(&self.window.key.process).next();
-        // An error at the first call is followed by that call only if it is retried.
-        delivery
-            .or(first)
-            .is_some_and(|call| self.occurs_after_fault(call))
+        match delivery {
+            Some(delivery) => self.count_after_fault(delivery) > self.waiting_jobs(delivery),
+            // An error at the first call is followed by that call only if it is retried.
+            None => first.is_some_and(|call| self.occurs_after_fault(call)),
+        }
+    }
+
+    /// Returns how many other jobs were waiting for `delivery` at the time of the fault. Their deliveries
+    /// are not a retry.
+    fn waiting_jobs(&self, delivery: &FlowCall) -> usize {
+        let is_delivery = |call: &&FlowCall| call.kind.is_delivery() && call.call == delivery.call;
+        let later = self.rest.iter().copied().filter(is_delivery).count();
+        let count =
+            |kind: fn(CallKind) -> bool| self.done.iter().filter(|call| kind(call.kind)).count();
+        // The first job has come from somewhere else.
+        let enqueued = count(|kind| kind == CallKind::Enqueue) + 1;
+        later.min(enqueued.saturating_sub(count(CallKind::is_delivery)))
+    }
+
+    fn count_after_fault(&self, call: &FlowCall) -> usize {
+        let events = self.window.example().after_fault();
+        events.filter(|event| has_call([*event], call)).count()
     }
 
     /// Returns whether the example makes `call` after its fault, and that can only be this call.
@@ -607,13 +761,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     /// Returns whether the example has `call` after its fault.
     fn occurs_after_fault(&self, call: &FlowCall) -> bool {
-        let events = self.window.example().sequence.iter();
-        let later = events.skip_while(|event| !matches!(event, Event::Fault { .. }));
-        has_call(later, call)
+        has_call(self.window.example().after_fault(), call)
     }
 }
 
-fn has_call<'e>(events: impl IntoIterator<Item = &'e Event>, call: &FlowCall) -> bool {
+pub(super) fn has_call<'e>(events: impl IntoIterator<Item = &'e Event>, call: &FlowCall) -> bool {
     events.into_iter().any(|event| {
         matches!(event, Event::Call { by, call: made, .. }
             if by.role == call.process && call.call.covers(made))
@@ -840,6 +992,7 @@ mod tests {
                 after: vec!["ack".to_owned()],
                 behavior: String::new(),
                 fix: String::new(),
+                unavoidable: false,
             }],
         });
         let lost = |test| diagnose(&calls, failed(test, &[(Missing, "a")]));
@@ -943,6 +1096,7 @@ mod tests {
             after: vec!["receive".to_owned()],
             behavior: String::new(),
             fix: String::new(),
+            unavoidable: false,
         };
         calls.libraries.push(UsedLibrary {
             name: "Courier".to_owned(),
@@ -1024,6 +1178,51 @@ mod tests {
         assert_eq!(
             diagnose(&calls, repeated()),
             "enqueue-before-commit send (application)"
+        );
+    }
+
+    #[test]
+    fn a_row_that_is_marked_and_later_deleted_is_a_claim() {
+        let calls = flow("select from z, update z set taken = ?, insert into a, delete from z");
+        let outcome = failed(
+            after(Kill, "update z set taken = ?"),
+            &[(Missing, "a"), (Unexpected, "z")],
+        );
+        assert_eq!(
+            diagnose(&calls, outcome),
+            "claim-not-released update z set taken = ? (application)"
+        );
+    }
+
+    #[test]
+    fn a_write_that_nothing_reads_repeats_no_other_work() {
+        let repeated = |calls| {
+            diagnose(
+                &flow(calls),
+                failed(after(Kill, "insert into z"), &[(Duplicate, "partner/a")]),
+            )
+        };
+        assert_eq!(
+            repeated("receive, insert into z, ack, select from z"),
+            "not-idempotent insert into z (application)"
+        );
+        assert_eq!(repeated("receive, insert into z, ack"), " (application)");
+    }
+
+    #[test]
+    fn a_mark_is_to_blame_if_a_second_run_does_not_help() {
+        let found = |chance| {
+            let mut outcome = failed(after(Kill, "update b"), &[(Missing, "partner/a")]);
+            outcome.second_chance = Some(chance);
+            diagnose(&flow("take, update b, POST /a"), outcome)
+        };
+        assert_eq!(
+            found(SecondChance::RetryIsSafe),
+            "acknowledged-too-early take (application)"
+        );
+        assert_eq!(
+            found(SecondChance::RetryFails),
+            "marked-too-early update b (application)"
         );
     }
 }

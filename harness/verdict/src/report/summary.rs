@@ -1,5 +1,4 @@
-//! Formats the results of `rehearse explore`: the findings, followed by one table of tests per
-//! process.
+//! Decides the verdict of an exploration, and formats its results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,22 +11,24 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_manifest::presets::Shape;
-use rehearsal_run::finding::{Fact, FindingReport, JobReport};
+use rehearsal_run::finding::{Fact, FindingReport, JobReport, Safety, Severity, align};
 use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
-use crate::compare::{describe_all, ignore_hint};
+use crate::compare::{describe_all, ignore_hint, ignore_line};
 use crate::judge::damage::Trigger;
 use crate::model::coverage::Gap;
-use crate::model::fault_kind::FaultKind;
+use crate::model::fault_kind::{FaultClass, FaultKind};
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, Outcome};
 use crate::model::point::{TestCase, TestKey};
 use crate::plan::TestPlan;
 use crate::report::diagram::diagrams;
-use crate::report::finding::{Finding, findings};
+use crate::report::finding::{Finding, Piece, findings};
 use crate::report::gate::{GateResult, Status};
 use crate::report::place::Place;
 use crate::report::shape::Owner;
+use crate::report::terse;
+use crate::report::warning::Warning;
 
 /// A shorter recovery says more about the machine than about the system's timers.
 const NOTABLE_RECOVERY: Duration = Duration::from_secs(30);
@@ -35,8 +36,6 @@ const NOTABLE_RECOVERY: Duration = Duration::from_secs(30);
 /// The number of characters after which the description of a crash point is shortened in a table. It
 /// leaves room for the results on a line of 100 columns.
 const MAX_WIDTH: usize = 72;
-/// The label of the team's reason for accepting a finding.
-const REASON: &str = "reason";
 
 /// The results of an exploration, ready to be printed.
 pub struct Summary<'a> {
@@ -44,8 +43,10 @@ pub struct Summary<'a> {
     /// The outcomes, in plan order.
     pub outcomes: &'a [Outcome],
     pub rerun: Rerun,
+    findings: Vec<Finding>,
     /// The result of `--check`.
-    pub gate: Option<&'a GateResult>,
+    gate: Option<GateResult>,
+    denies_warnings: bool,
 }
 
 /// The time that an exploration took.
@@ -114,12 +115,48 @@ impl Rerun {
     }
 }
 
-impl Summary<'_> {
+impl<'a> Summary<'a> {
+    /// Groups `outcomes` into findings, of which only the errors fail the run.
+    pub fn new(plan: &'a TestPlan, outcomes: &'a [Outcome], rerun: Rerun) -> Self {
+        Self {
+            plan,
+            outcomes,
+            rerun,
+            findings: findings(plan, outcomes),
+            gate: None,
+            denies_warnings: false,
+        }
+    }
+
+    /// Sets whether warnings fail the run too.
+    #[must_use]
+    pub fn with_denied_warnings(self, denies_warnings: bool) -> Self {
+        Self {
+            denies_warnings,
+            ..self
+        }
+    }
+
+    /// Sets the result of `--check`. Only new damage then fails the run.
+    #[must_use]
+    pub fn with_gate(self, gate: Option<GateResult>) -> Self {
+        Self { gate, ..self }
+    }
+
+    pub fn gate(&self) -> Option<&GateResult> {
+        self.gate.as_ref()
+    }
+
+    /// Returns the findings, starting with the most harmful.
+    pub fn into_findings(self) -> Vec<Finding> {
+        self.findings
+    }
+
     /// Returns the verdict of the tests and of the gate, which fails if a part is no longer checked.
     pub fn verdict(&self) -> Exit {
         let mut lines = self.gate.iter().flat_map(|gate| &gate.lines);
         let has_blind_spot = lines.any(|(status, _)| status.is_blind_spot());
-        let verdicts = self.outcomes.iter().map(|outcome| self.verdict_of(outcome));
+        let verdicts = (0..self.outcomes.len()).map(|index| self.verdict_of(index));
         let verdicts = verdicts.chain(has_blind_spot.then_some(Exit::Failed));
         verdicts.fold(Exit::Passed, Exit::max)
     }
@@ -163,17 +200,25 @@ impl Summary<'_> {
             .filter(|outcome| outcome.test.then.is_none())
     }
 
-    /// Renders the findings, the tables and the overview.
+    /// Renders the findings and the [ending](Self::ending).
     pub fn text(&self, effort: &Effort, sql: SqlDetail) -> String {
-        let mut text = String::new();
-        for Section { heading, body, .. } in self.sections(sql) {
-            let _ = writeln!(text, "{heading}\n{body}");
-        }
-        text + &self.tests(effort, sql)
+        let sections = self.sections(sql).into_iter();
+        let sections = sections.map(|Section { heading, body, .. }| format!("{heading}\n{body}"));
+        sections.collect::<Vec<_>>().concat() + &self.ending(effort, sql)
     }
 
-    /// Renders the tables and the overview.
-    pub fn tests(&self, effort: &Effort, sql: SqlDetail) -> String {
+    /// Renders what follows the findings: three lines, or in full the tables and all that was compared.
+    pub fn ending(&self, effort: &Effort, sql: SqlDetail) -> String {
+        if sql == SqlDetail::Short {
+            let seconds = (effort.control_time + effort.duration).as_secs_f64();
+            let text = format!(
+                "{} ({seconds:.0} s)\ncoverage: {}\n{}\n",
+                self.counts(),
+                self.coverage(),
+                terse::gaps(&self.omissions())
+            );
+            return sql.format_text(&text);
+        }
         format!(
             "{}\n{}time: control runs {:.2} s, tests {:.2} s\n",
             self.tables(sql),
@@ -253,86 +298,102 @@ impl Summary<'_> {
         text
     }
 
-    /// Returns the verdict of one test. A test whose damage is all known has passed.
-    pub fn verdict_of(&self, outcome: &Outcome) -> Exit {
-        match self.gate {
-            Some(gate) if gate.is_known(outcome) => Exit::Passed,
-            _ => outcome.mark.exit(),
+    fn pieces_of(&self, outcome: usize) -> impl Iterator<Item = &Piece> + Clone {
+        let pieces = self.findings.iter().flat_map(|finding| &finding.pieces);
+        pieces.filter(move |piece| piece.outcome == outcome)
+    }
+
+    /// Returns the status of `piece` under `--check`, unless it is a warning that does not count.
+    fn status_of(&self, piece: &Piece) -> Option<&(Status, String)> {
+        self.gate
+            .as_ref()?
+            .status_of(piece)
+            .filter(|_| self.is_counted(piece))
+    }
+
+    fn is_counted(&self, piece: &Piece) -> bool {
+        piece.warning.is_none() || self.denies_warnings
+    }
+
+    fn fails(&self, piece: &Piece) -> bool {
+        self.is_counted(piece)
+            && self
+                .status_of(piece)
+                .is_none_or(|(status, _)| *status == Status::New)
+    }
+
+    /// Returns the verdict of the test with this index. It has passed if all of its damage is known, or is
+    /// only a warning.
+    pub fn verdict_of(&self, outcome: usize) -> Exit {
+        let mut pieces = self.pieces_of(outcome).peekable();
+        if pieces.peek().is_some() && !pieces.any(|piece| self.fails(piece)) {
+            Exit::Passed
+        } else {
+            self.outcomes[outcome].mark.exit()
         }
     }
 
-    /// Describes the findings, with the known ones last. Their `tests` are indexes into `outcomes`.
+    /// Returns whether the test with this index has damage, and all of it is a warning.
+    pub fn is_warning(&self, outcome: usize) -> bool {
+        let mut pieces = self.pieces_of(outcome).peekable();
+        pieces.peek().is_some() && pieces.all(|piece| piece.warning.is_some())
+    }
+
+    /// Describes the findings, with those that pass last. Their `tests` are indexes into `outcomes`.
     pub fn findings(&self) -> Vec<FindingReport> {
-        let findings = findings(self.plan, self.outcomes);
-        let mut reports: Vec<_> = findings
+        self.reports()
+            .into_iter()
+            .map(|(_, report)| report)
+            .collect()
+    }
+
+    fn reports(&self) -> Vec<(&Finding, FindingReport)> {
+        let mut reports: Vec<_> = self
+            .findings
             .iter()
-            .map(|finding| self.report(finding))
+            .map(|finding| (finding, self.report(finding)))
             .collect();
-        reports.sort_by_key(|report| report.verdict == Exit::Passed);
+        reports.sort_by_key(|(_, report)| report.verdict == Exit::Passed);
         reports
     }
 
-    /// Describes each job type, with the most `findings` first and those that never ran last.
+    /// Describes each job and route, with the least safe first and those that never ran last.
     pub fn jobs(&self, findings: &[FindingReport]) -> Vec<JobReport> {
         let coverage = &self.plan.coverage;
-        let mut reports = Vec::new();
-        for (name, kinds) in &coverage.jobs.explored {
-            let is_own = |outcome: &&Outcome| kinds.contains(&outcome.test.kind);
-            // Every planned fault gets an entry, so that one without a result shows as untested.
-            let mut marks: BTreeMap<FaultKind, Vec<Mark>> = self
-                .plan
-                .tests
-                .iter()
-                .map(|test| (test.fault, Vec::new()))
-                .collect();
-            for outcome in self
-                .singles()
-                .filter(is_own)
-                .filter(|outcome| outcome.mark != Mark::Unreached)
-            {
-                marks
-                    .entry(outcome.test.fault)
-                    .or_default()
-                    .push(outcome.mark);
-            }
-            let faults_where = |condition: fn(&[Mark]) -> bool| -> Vec<String> {
-                marks
-                    .iter()
-                    .filter(|(_, marks)| condition(marks))
-                    .map(|(fault, _)| fault.to_string())
-                    .collect()
+        let explored = coverage
+            .jobs
+            .explored
+            .keys()
+            .map(|name| (name.clone(), JobReport::default()));
+        let mut jobs: BTreeMap<String, JobReport> = explored.collect();
+        for (index, outcome) in self.outcomes.iter().enumerate() {
+            let test = &outcome.test;
+            let job = jobs
+                .entry(self.plan.flow_of(test).job_at(test))
+                .or_default();
+            let safety = match test.fault.class() {
+                FaultClass::Crash => &mut job.crashes,
+                FaultClass::Error => &mut job.errors,
+                FaultClass::Repeat => &mut job.repeats,
+                FaultClass::Race => &mut job.races,
+                FaultClass::Hang => &mut job.hangs,
             };
-            let effects = coverage
-                .effects
-                .changed
-                .iter()
-                .filter(|effect| kinds.contains(&effect.kind));
-            let concerns_job = |index: &usize| {
-                findings[*index]
-                    .tests
-                    .iter()
-                    .any(|test| is_own(&&self.outcomes[*test]))
-            };
-            reports.push(JobReport {
-                name: name.clone(),
-                effects: Vec::from_iter(
-                    effects
-                        .map(|effect| effect.state.clone())
-                        .collect::<BTreeSet<_>>(),
-                ),
-                survived: faults_where(|marks| {
-                    !marks.is_empty() && marks.iter().all(|mark| *mark == Mark::Survived)
-                }),
-                findings: (0..findings.len()).filter(concerns_job).collect(),
-                untested: faults_where(|marks| {
-                    !marks
-                        .iter()
-                        .any(|mark| *mark == Mark::Survived || mark.is_failure())
-                })
-                .join(", "),
+            *safety = (*safety).max(match outcome.mark {
+                Mark::Survived => Safety::Safe,
+                mark if !mark.is_failure() => Safety::Untested,
+                _ if self.is_warning(index) => Safety::Warning,
+                _ => Safety::Unsafe,
             });
         }
-        reports.sort_by_key(|report| std::cmp::Reverse(report.findings.len()));
+        let reports = jobs.into_iter().map(|(name, job)| JobReport {
+            findings: (0..findings.len())
+                .filter(|index| findings[*index].jobs.contains(&name))
+                .collect(),
+            name,
+            ..job
+        });
+        let mut reports: Vec<JobReport> = reports.collect();
+        reports.sort_by_key(|report| report.findings.first().copied().unwrap_or(usize::MAX));
         reports.extend(
             coverage
                 .jobs
@@ -340,7 +401,7 @@ impl Summary<'_> {
                 .into_iter()
                 .map(|(name, reason)| JobReport {
                     name: name.to_owned(),
-                    untested: format!("never ran: {reason}"),
+                    never_ran: Some(reason.to_owned()),
                     ..JobReport::default()
                 }),
         );
@@ -348,93 +409,118 @@ impl Summary<'_> {
     }
 
     fn report(&self, finding: &Finding) -> FindingReport {
-        let index = |test: &TestCase| {
-            self.outcomes
-                .iter()
-                .position(|outcome| outcome.test == *test)
-        };
-        let tests: Vec<usize> = finding.tests.iter().filter_map(index).collect();
+        let tests: indexmap::IndexSet<usize> =
+            finding.pieces.iter().map(|piece| piece.outcome).collect();
         let example = &self.outcomes[tests[0]];
-        let is_known = self
-            .gate
-            .map(|gate| finding.damage.iter().all(|key| gate.accepts(key)));
-        let status = is_known.map(|is_known| if is_known { Status::Known } else { Status::New });
+        let statuses = finding
+            .pieces
+            .iter()
+            .filter_map(|piece| self.status_of(piece));
+        let status = statuses.clone().map(|(status, _)| *status).min();
         let mut details = describe(finding, example);
         details.extend(singleton_hint(self.plan, &example.test));
-        if let Some((gate, status)) = self.gate.zip(status) {
-            details.extend(describe_status(finding, gate, status));
-        }
+        let notes = statuses.filter(|(own, text)| Some(*own) == status && !text.is_empty());
+        let notes: indexmap::IndexSet<&str> = notes.map(|(_, text)| text.as_str()).collect();
+        let label = if status == Some(Status::New) {
+            "new"
+        } else {
+            "reason"
+        };
+        details.extend(notes.into_iter().map(|text| Fact::new(label, text)));
         let [with_fault, without_fault] = diagrams(self.plan.flow_of(&example.test), example);
+        let damaged: indexmap::IndexSet<String> = finding
+            .damage
+            .iter()
+            .map(|key| key.state.to_string())
+            .collect();
+        let has_failed = finding.pieces.iter().any(|piece| self.fails(piece));
         FindingReport {
             title: finding.title.clone(),
-            verdict: match is_known {
-                Some(true) => Exit::Passed,
-                _ => finding.damage[0].kind.exit(),
+            severity: finding.severity(),
+            verdict: if has_failed {
+                finding.damage[0].kind.exit()
+            } else {
+                Exit::Passed
             },
             status: status.map(|status| status.to_string()),
             shape: finding.shape.map(|shape| shape.id().to_owned()),
             owner: finding.owner.id().to_owned(),
-            state: finding
-                .damage
-                .iter()
-                .map(|key| key.state.to_string())
-                .collect(),
+            jobs: finding.jobs.clone(),
+            state: damaged.into_iter().collect(),
             details,
-            locations: finding.place.iter().flat_map(Place::locations).collect(),
+            locations: finding
+                .explanation
+                .place
+                .iter()
+                .flat_map(Place::locations)
+                .collect(),
             rerun: self.rerun.command(&example.test),
-            tests,
+            tests: tests.into_iter().collect(),
             with_fault,
             without_fault,
         }
     }
 
+    /// Lists each test of `finding` with its damage, so that no grouping can hide either.
+    fn describe_tests(&self, finding: &Finding) -> String {
+        let mut damage: indexmap::IndexMap<usize, indexmap::IndexSet<String>> =
+            indexmap::IndexMap::new();
+        for Piece { outcome, key, .. } in &finding.pieces {
+            damage
+                .entry(*outcome)
+                .or_default()
+                .insert(format!("{} `{}`", key.kind, key.state));
+        }
+        let lines = damage.into_iter().map(|(outcome, damage)| {
+            format!(
+                "{}: {}",
+                self.outcomes[outcome].test,
+                Vec::from_iter(damage).join(", ")
+            )
+        });
+        align([&Fact::new("all", lines.collect::<Vec<_>>().join("\n"))])
+    }
+
     /// Describes each finding, followed by the tests that did not pass for another reason.
     pub fn sections(&self, sql: SqlDetail) -> Vec<Section> {
-        let findings = self.findings();
+        let reports = self.reports();
         let mut sections = Vec::new();
         let mut add = |verdict, heading: String, body: &str| {
             let lines = body.lines().map(|line| format!("    {line}\n"));
+            let gap = if body.is_empty() { "" } else { "\n" };
             sections.push(Section {
                 verdict,
                 heading: sql.format_text(&heading),
-                body: sql.format_text(&lines.collect::<Vec<_>>().concat()),
+                body: sql.format_text(&lines.collect::<Vec<_>>().concat()) + gap,
             });
         };
-        for finding in &findings {
-            let example = &self.outcomes[finding.tests[0]];
-            // Under a gate, a new finding must say what is new about it.
-            if sql == SqlDetail::Short
-                && self.gate.is_none()
-                && let Some(line) = describe_known_window(finding)
-            {
-                add(
-                    finding.verdict,
-                    format!("{} {line}", symbol(example.mark)),
-                    "",
-                );
-                continue;
-            }
-            let (mark, body) = if finding.verdict == Exit::Passed {
-                // The team has read a known finding before, so it must not bury the new ones.
-                let reasons = finding.details.iter().filter(|fact| fact.label == REASON);
-                let reasons = reasons.map(|reason| format!("{REASON}:  {}\n", reason.text));
-                (Mark::Unreached, reasons.collect::<Vec<_>>().concat())
-            } else {
-                // Without a shape, the history is all that explains the finding.
-                let with_excerpt = finding.shape.is_none() || sql == SqlDetail::Full;
-                (
-                    example.mark,
-                    finding.body() + &describe_history(example, with_excerpt),
-                )
+        for (finding, report) in &reports {
+            let example = &self.outcomes[report.tests[0]];
+            let symbol = match (report.verdict, report.severity) {
+                (Exit::Passed, Severity::Warning) => '~',
+                (Exit::Passed, Severity::Error) => symbol(Mark::Unreached),
+                _ => symbol(example.mark),
             };
-            add(
-                finding.verdict,
-                format!("{} {}", symbol(mark), finding.heading()),
-                &body,
-            );
+            let heading = format!("{symbol} {}", report.heading());
+            match sql {
+                // The team has read a known finding before, so it must not bury the new ones.
+                SqlDetail::Short if report.verdict == Exit::Passed => {
+                    add(report.verdict, heading + &terse::excuse(report), "");
+                }
+                SqlDetail::Short => add(report.verdict, heading, &terse::body(report, finding)),
+                SqlDetail::Full => {
+                    let with_excerpt = report.verdict != Exit::Passed;
+                    let body = report.body()
+                        + &self.describe_tests(finding)
+                        + &describe_history(example, with_excerpt);
+                    add(report.verdict, heading, &body);
+                }
+            }
         }
-        let explained: BTreeSet<&usize> =
-            findings.iter().flat_map(|finding| &finding.tests).collect();
+        let explained: BTreeSet<&usize> = reports
+            .iter()
+            .flat_map(|(_, report)| &report.tests)
+            .collect();
         let mut groups: indexmap::IndexMap<_, Vec<&Outcome>> = indexmap::IndexMap::new();
         for (index, outcome) in self.outcomes.iter().enumerate() {
             if outcome.mark.exit() != Exit::Passed && !explained.contains(&index) {
@@ -445,17 +531,18 @@ impl Summary<'_> {
             }
         }
         for ((mark, problems), group) in groups {
-            let mut lines: Vec<String> = group
-                .iter()
-                .map(|outcome| outcome.test.to_string())
-                .collect();
+            let tests = group.iter().map(|outcome| outcome.test.to_string());
+            let mut lines = match sql {
+                SqlDetail::Short => vec![rehearsal_core::text::short_list(tests)],
+                SqlDetail::Full => tests.collect(),
+            };
             lines.extend(problems);
             lines.extend(explain_hints(explained_ids(group[0])));
             lines.push(format!("rerun:   {}\n", self.rerun.command(&group[0].test)));
             add(
                 mark.exit(),
                 format_mark(mark),
-                &(lines.join("\n") + &describe_history(group[0], true)),
+                &(lines.join("\n") + &describe_history(group[0], sql == SqlDetail::Full)),
             );
         }
         sections
@@ -500,8 +587,37 @@ impl Summary<'_> {
         facts
     }
 
-    /// Summarizes the results, the coverage and the speed. `tested` tests ran in `duration`.
-    pub fn overview(&self, tested: usize, duration: Duration, sql: SqlDetail) -> String {
+    /// Returns the parts of the system and the requested faults that have no verdict.
+    fn omissions(&self) -> Vec<String> {
+        let coverage = &self.plan.coverage;
+        let jobs = coverage.jobs.untested();
+        let jobs = (!jobs.is_empty()).then(|| {
+            format!(
+                "never ran: {}",
+                rehearsal_core::text::short_list(jobs.keys().map(|job| format!("`{job}`")))
+            )
+        });
+        let pairs = self.outcomes.len() - self.singles().count();
+        let pairs = (pairs < self.plan.pairs)
+            .then(|| format!("fault pairs: {pairs} of {} tested", self.plan.pairs));
+        // A fault that fits no call is the least surprising.
+        let (absent, gaps): (Vec<_>, Vec<_>) =
+            coverage.gaps.iter().partition(|gap| gap.is_absent_fault());
+        let absent: BTreeSet<FaultKind> = absent.into_iter().filter_map(Gap::fault).collect();
+        let absent: Vec<String> = absent.iter().map(|fault| format!("`{fault}`")).collect();
+        let absent = (!absent.is_empty()).then(|| format!("not tried: {}", absent.join(", ")));
+        let gaps = gaps
+            .into_iter()
+            .map(|gap| format!("{}: {gap}", gap.label()));
+        jobs.into_iter()
+            .chain(gaps)
+            .chain(pairs)
+            .chain(absent)
+            .collect()
+    }
+
+    /// Counts the tests with each result.
+    fn counts(&self) -> String {
         let count = |mark: Mark| self.outcomes.iter().filter(|one| one.mark == mark).count();
         let marks = [
             Mark::Survived,
@@ -520,8 +636,14 @@ impl Summary<'_> {
             .collect();
         let pairs = self.outcomes.len() - self.singles().count();
         let tests = plural(self.plan.tests.len() + pairs, "test");
-        let mut text = format!("{tests}: {}\n", counts.join(", "));
+        format!("{tests}: {}", counts.join(", "))
+    }
+
+    /// Summarizes the results, the coverage and the speed. `tested` tests ran in `duration`.
+    pub fn overview(&self, tested: usize, duration: Duration, sql: SqlDetail) -> String {
+        let mut text = self.counts() + "\n";
         if self.plan.pairs > 0 {
+            let pairs = self.outcomes.len() - self.singles().count();
             let _ = writeln!(text, "fault pairs: {pairs} of {} tested", self.plan.pairs);
         }
         let _ = writeln!(
@@ -563,33 +685,24 @@ impl Summary<'_> {
     }
 }
 
-/// Describes a library's known window in one line. It is the same in every application, and must not
-/// bury the findings that a team can fix in its own code.
-fn describe_known_window(finding: &FindingReport) -> Option<String> {
-    let fact = |label| finding.details.iter().find(|fact| fact.label == label);
-    let owner = fact("owner").filter(|_| finding.owner == "library")?;
-    Some(format!(
-        "{} ({}; {})",
-        finding.title,
-        owner.text,
-        fact("fix")?.text
-    ))
-}
-
 /// Returns the cause of a finding, its damage, its owner and the advice.
 fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
-    let mut facts = Vec::from_iter(finding.place.as_ref().map(Place::fact));
+    let explanation = &finding.explanation;
+    let optional = |label, text: &Option<String>| text.as_ref().map(|text| Fact::new(label, text));
+    let mut facts = Vec::from_iter(describe_evidence(finding).map(|text| Fact::new("why", text)));
+    facts.push(Fact::new("when", &explanation.when));
+    facts.extend(explanation.place.as_ref().map(Place::fact));
+    facts.extend(optional("kafka", &explanation.partition));
+    let library = match &finding.owner {
+        Owner::Library { name, behavior, .. } => Some(format!("{name} {behavior}")),
+        Owner::Application | Owner::TradeOff { .. } => None,
+    };
+    facts.extend(optional("cause", &library.or(explanation.cause.clone())));
     facts.extend(
-        finding
-            .partition
+        explanation
+            .conflicts
             .as_ref()
-            .map(|partition| Fact::new("kafka", partition)),
-    );
-    facts.extend(
-        finding
-            .cause
-            .as_ref()
-            .map(|cause| Fact::new("cause", cause)),
+            .map(|sides| Fact::new("calls", sides.join("\n"))),
     );
     let mut damage = describe_all(&finding.differences);
     let reasons = example.reasons.iter().map(ToString::to_string);
@@ -598,27 +711,25 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     let at = if is_unfinished { 0 } else { damage.len() };
     damage.splice(at..at, reasons);
     facts.push(Fact::new("result", damage.join("\n")));
-    match &finding.owner {
-        Owner::Application => {
-            facts.extend(finding.fix.as_ref().map(|fix| Fact::new("fix", fix)));
-        }
-        Owner::Library { name, behavior, fix } => facts.extend([
-            Fact::new("owner", format!("the library: {name} {behavior}")),
-            Fact::new("fix", fix),
-        ]),
-        Owner::TradeOff { service } => facts.extend([
-            Fact::new(
-                "owner",
-                format!("an at-least-once trade-off: the manifest declares no idempotency key for this request, so `{service}` cannot recognize a repeat"),
-            ),
-            Fact::new(
-                "fix",
-                format!("if the service supports an idempotency key, send one and add `idempotency: {{ header: NAME }}` to the route; otherwise set `delivery: at-least-once` on `{service}` to accept this repeat"),
-            ),
-        ]),
-    }
-    let hint = ignore_hint(&finding.differences).filter(|_| !is_unfinished);
-    facts.extend(hint.map(|hint| Fact::new("hint", hint)));
+    facts.push(Fact::new("jobs", finding.jobs.join(", ")));
+    facts.extend(optional("retry", &explanation.retry));
+    let fix = match &finding.owner {
+        Owner::Application => explanation.fix.clone(),
+        Owner::Library { fix, .. } => Some(fix.clone()),
+        Owner::TradeOff { service } if finding.severity() == Severity::Warning => Some(format!(
+            "to hide this warning, set `delivery: at-least-once` on `{service}`"
+        )),
+        Owner::TradeOff { service } => Some(format!(
+            "send an idempotency key and add `idempotency: {{ header: NAME }}` to the route; if `{service}` has \
+             none, accept a rare repeat with `delivery: at-least-once`"
+        )),
+    };
+    facts.extend(optional("fix", &fix));
+    let hint = match &explanation.log {
+        Some(table) => Some(ignore_line([table].into())),
+        None => ignore_hint(&finding.differences).filter(|_| !is_unfinished),
+    };
+    facts.extend(optional("hint", &hint));
     let ids = finding
         .shape
         .map(Shape::id)
@@ -638,6 +749,18 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     facts
 }
 
+/// Says why `finding` is only a warning, if it is one.
+fn describe_evidence(finding: &Finding) -> Option<String> {
+    let describe = |warning: &Warning| match (warning, &finding.owner) {
+        (Warning::Unavoidable, Owner::Library { name, behavior, .. }) => {
+            format!("{name} {behavior}, and {warning}")
+        }
+        _ => warning.to_string(),
+    };
+    let texts: Vec<String> = finding.warnings.iter().map(describe).collect();
+    (!texts.is_empty()).then(|| texts.join("; "))
+}
+
 /// Points out that a race of a periodic task, or at startup, assumes a second instance.
 fn singleton_hint(plan: &TestPlan, test: &TestCase) -> Option<Fact> {
     let flow = plan.flow_of(test);
@@ -655,25 +778,6 @@ fn singleton_hint(plan: &TestPlan, test: &TestCase) -> Option<Fact> {
             format!("if two instances of `{process}` never run at once, give it `instances: 1`"),
         )
     })
-}
-
-/// Returns the team's reasons for a known finding, or the damage that makes a finding new.
-fn describe_status(finding: &Finding, gate: &GateResult, status: Status) -> Vec<Fact> {
-    let mut facts = Vec::new();
-    for key in &finding.damage {
-        let fact = match gate
-            .damage
-            .get(key)
-            .filter(|(damage_status, _)| *damage_status == status)
-        {
-            Some((Status::Known, reason)) if !reason.is_empty() => Fact::new(REASON, reason),
-            Some((Status::New, text)) if text.is_empty() => Fact::new("new", key.to_string()),
-            Some((Status::New, text)) => Fact::new("new", format!("{key}; {text}")),
-            _ => continue,
-        };
-        facts.extend((!facts.contains(&fact)).then_some(fact));
-    }
-    facts
 }
 
 /// Returns the IDs among the reasons of `outcome` that `rehearse explain` knows.

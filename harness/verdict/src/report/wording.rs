@@ -1,151 +1,247 @@
 //! The sentences that describe a finding.
 //!
-//! A finding has a title, a cause and a fix. They are built from the *flow* (the calls that one
-//! message causes without faults), the *window* (consecutive tests in which one kind of fault
-//! causes the same damage) and the *shape* (a common kind of bug, such as a lost update).
+//! They are built from the *flow* (the calls that one message causes without faults), the *window*
+//! (consecutive tests in which one kind of fault causes the same damage) and the *shape* (a common kind
+//! of bug, such as a lost update).
 
 use rehearsal_checker::check::Rule;
+use rehearsal_core::duration::describe;
 use rehearsal_core::normalized::Signature;
 use rehearsal_core::state::StoreKind;
+use rehearsal_core::text::plural;
 use rehearsal_manifest::OPERATOR;
 use rehearsal_manifest::presets::Shape;
 
-use crate::compare::{Difference, DifferenceKind, Direction, REPLIES};
+use crate::compare::{Difference, DifferenceKind, Direction, Extra, REPLIES};
 use crate::judge::damage::Window;
-use crate::model::fault_kind::FaultKind;
-use crate::model::flow::{Flow, FlowCall, short_name};
+use crate::model::fault_kind::{FaultClass, FaultKind};
+use crate::model::flow::{CallKind, Flow, FlowCall, short_name};
 use crate::model::mark::Mark;
-use crate::model::outcome::{FollowUp, ReasonId};
+use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
 use crate::model::point::TestCase;
+use crate::plan::race::{is_write, uses};
 
 /// A title quotes a wrong value only up to this length, which is enough for a status or an amount.
 const MAX_VALUE_LEN: usize = 24;
+/// A title fits on one line of a wide terminal, or of a pull request.
+const MAX_TITLE_LEN: usize = 120;
 
-/// Says what happens, and under which fault.
-pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
+/// Says which of `jobs` does what damage, and under which kind of fault.
+pub(crate) fn title(flow: &Flow, window: &Window<'_>, jobs: &[String]) -> String {
     let example = window.example();
     let damage = match window.difference() {
-        _ if example.mark == Mark::Inconclusive => "the result is unknown".to_owned(),
-        _ if example
-            .reasons
-            .iter()
-            .any(|reason| reason.id == ReasonId::BlockedQueue) =>
-        {
-            "later jobs are blocked".to_owned()
-        }
-        Some(difference) if example.mark != Mark::Stuck => {
-            describe_damage(flow, window, difference)
-        }
+        _ if example.mark == Mark::Inconclusive => "has an unknown result".to_owned(),
+        _ if example.has_reason(ReasonId::BlockedQueue) => "blocks later jobs".to_owned(),
+        Some(difference) if example.mark != Mark::Stuck => describe_damage(
+            flow,
+            &window.key.state.to_string(),
+            window.key.kind,
+            difference,
+        ),
         _ => describe_reasons(example.reasons.iter().map(|reason| reason.id)),
     };
-    let kind = example
-        .test
-        .kind
-        .iter()
-        .map(|kind| format!("in `{kind}`, "));
-    let kind = kind.collect::<Vec<_>>().concat();
-    let later = match example.follow_up {
-        Some(FollowUp::Failed) => "for the next message, ",
-        _ => "",
-    };
-    let mut conditions = vec![describe_window(flow, window)];
-    conditions.extend(
-        example
-            .test
-            .then
-            .iter()
-            .map(|second| describe_fault(flow, second, "")),
-    );
-    let every = if example.test.every {
-        " on every attempt"
+    let later = if example.follow_up == Some(FollowUp::Failed) {
+        " for the next message"
     } else {
         ""
     };
-    format!(
-        "{kind}{later}{damage} if {}{every}",
-        conditions.join(", and then ")
-    )
+    let others = match jobs.len() {
+        0 | 1 => String::new(),
+        count => format!(" (and {})", plural(count - 1, "other job")),
+    };
+    let job = short_job(&jobs[0]);
+    let with = |trigger: &str| format!("`{job}` {damage}{later} {trigger}{others}");
+    let title = with(&describe_trigger(&example.test));
+    match example.test.fault.class() {
+        // The names of the job and of the state say more than that of the server.
+        FaultClass::Error if title.chars().count() > MAX_TITLE_LEN => fit(&with("after an error")),
+        _ => fit(&title),
+    }
 }
 
-fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) -> String {
+/// Drops the modules from a name such as `shop.tasks.ship`.
+fn short_job(name: &str) -> &str {
+    let is_path = name.matches('.').count() > 1 && !name.contains(' ');
+    name.rsplit('.').next().filter(|_| is_path).unwrap_or(name)
+}
+
+/// Shortens the longest names in backticks until `title` has at most [`MAX_TITLE_LEN`] characters.
+fn fit(title: &str) -> String {
+    let mut parts: Vec<Vec<char>> = title
+        .split('`')
+        .map(|part| part.chars().collect())
+        .collect();
+    while parts.iter().map(|part| part.len() + 1).sum::<usize>() > MAX_TITLE_LEN + 1 {
+        let names = parts.iter_mut().skip(1).step_by(2);
+        let longest = names.max_by_key(|name| name.len());
+        let Some(longest) = longest.filter(|name| name.len() > 2) else {
+            break;
+        };
+        // The first words of a name are often shared by the whole application.
+        let inner = &longest[1..longest.len() - 1];
+        let word = inner.iter().position(|letter| "_./".contains(*letter));
+        longest.splice(..word.unwrap_or_default() + 2, ['…']);
+    }
+    let parts: Vec<String> = parts.into_iter().map(String::from_iter).collect();
+    parts.join("`").chars().take(MAX_TITLE_LEN).collect()
+}
+
+/// Names the faults of `test` without their calls.
+fn describe_trigger(test: &TestCase) -> String {
+    let dependency = test.site.dependency();
+    let fault = match test.fault {
+        FaultKind::Kill => "after a crash".to_owned(),
+        FaultKind::Terminate => "after SIGTERM".to_owned(),
+        FaultKind::KillChild => "after the crash of a child".to_owned(),
+        FaultKind::LostReply | FaultKind::Unanswered => {
+            format!("after a lost reply from `{dependency}`")
+        }
+        FaultKind::LostRequest | FaultKind::Rejected => {
+            format!("after an error from `{dependency}`")
+        }
+        FaultKind::Unavailable => format!("while `{dependency}` is down"),
+        FaultKind::PermanentError => format!("after a permanent error from `{dependency}`"),
+        FaultKind::Hang => format!("if `{dependency}` never answers"),
+        FaultKind::Restart => format!("after a restart of `{dependency}`"),
+        FaultKind::CancelConsumer => "after its subscription is canceled".to_owned(),
+        FaultKind::BadMessage => "after a bad message".to_owned(),
+        FaultKind::Duplicated => "after a repeated call".to_owned(),
+        FaultKind::Redelivered | FaultKind::Paused => "on a second delivery".to_owned(),
+        FaultKind::Rebalance => "after a rebalance".to_owned(),
+        FaultKind::Race if test.races_at_startup() => "in a race at startup".to_owned(),
+        FaultKind::Race if test.races_its_job => "in a race with its job".to_owned(),
+        FaultKind::Race => match &test.against {
+            Some(kind) => format!("in a race with `{kind}`"),
+            None => "in a race".to_owned(),
+        },
+    };
+    match test.then {
+        Some(_) => fault + " and a second fault",
+        None if test.every => fault + " on every attempt",
+        None => fault,
+    }
+}
+
+/// Describes the faults of the example with the calls of its window.
+pub(crate) fn when(flow: &Flow, window: &Window<'_>) -> String {
+    let test = &window.example().test;
+    let second = test
+        .then
+        .iter()
+        .map(|second| format!(", and then {}", describe_fault(flow, second, "")));
+    let every = if test.every { " on every attempt" } else { "" };
+    describe_window(flow, window) + &second.collect::<Vec<_>>().concat() + every
+}
+
+/// Says what a second run has done in these tests, if any has had one.
+pub(crate) fn retry(tests: &[(&Flow, &Outcome)]) -> Option<String> {
+    let chances = tests
+        .iter()
+        .filter_map(|(flow, outcome)| Some((*flow, outcome.second_chance.as_ref()?)));
+    let worst = chances.min_by_key(|(_, chance)| match chance {
+        SecondChance::RetryRepeats(repeat) => usize::from(repeat.store_kind != StoreKind::Requests),
+        SecondChance::OutlastsNextRun(_) | SecondChance::RetryFails => 2,
+        SecondChance::RetryIsSafe | SecondChance::RepairedByNextRun(_) => 3,
+    });
+    Some(match worst? {
+        (flow, SecondChance::RetryRepeats(repeat)) => {
+            let damage = describe_damage(flow, &repeat.address, Mark::Duplicated, repeat);
+            format!("a retry is not safe: in a test, a second delivery {damage}")
+        }
+        (_, SecondChance::OutlastsNextRun(period)) => {
+            format!(
+                "the job runs every {}, but its next run does not repair this",
+                describe(*period)
+            )
+        }
+        (_, SecondChance::RetryFails) => {
+            "a retry is not enough: a second delivery does not repair this".to_owned()
+        }
+        (_, SecondChance::RetryIsSafe) => {
+            "a retry is safe: a second delivery repairs this".to_owned()
+        }
+        (_, SecondChance::RepairedByNextRun(_)) => return None,
+    })
+}
+
+/// Returns the rest of a sentence about a job that does damage of this `kind` to `state`.
+fn describe_damage(flow: &Flow, state: &str, kind: Mark, difference: &Difference) -> String {
     use DifferenceKind::{Changed, Duplicate, Missing, MissingExpiry, Unexpected};
-    let state = window.key.state.to_string();
-    let kind = difference.kind;
     if difference.store == REPLIES {
-        return "a request gets the wrong reply".to_owned();
+        return match difference.kind {
+            Missing => "accepts a request that should be refused".to_owned(),
+            _ => "makes a request fail".to_owned(),
+        };
     }
     if difference.store_kind == StoreKind::Requests {
         let call = flow.calls.iter().find(|call| call.writes(difference));
         let request = match call.map(|call| &call.call.signature) {
             // A service speaks HTTP or SMTP, and only SMTP calls are actions.
             Some(Signature::Action { .. }) => "a mail".to_owned(),
-            Some(signature) => format!("the request `{signature}`"),
+            Some(signature) => format!("`{signature}`"),
             None => format!("a request to `{}`", difference.address),
         };
-        return match kind {
-            Missing => format!("{request} is lost"),
-            Duplicate => format!("{request} is sent twice"),
-            Changed => format!("{request} has the wrong content"),
-            Unexpected | MissingExpiry => format!("{request} is sent by mistake"),
+        return match difference.kind {
+            Missing => format!("never sends {request}"),
+            Duplicate => format!("sends {request} twice"),
+            Changed => format!("sends {request} with the wrong content"),
+            Unexpected | MissingExpiry => format!("sends {request} by mistake"),
         };
     }
-    match (kind, difference.store_kind) {
-        (Changed, _) => describe_change(window, difference),
-        (MissingExpiry, _) => format!("the key `{state}` never expires"),
-        (Missing, StoreKind::Table) => format!("a row of `{state}` is lost"),
-        (Missing, StoreKind::Queue) => format!("a message to `{state}` is lost"),
-        (Missing, StoreKind::Schema) => format!("`{state}` is never created"),
-        (Missing, StoreKind::Objects) => format!("the object `{state}` is lost"),
+    match (difference.kind, difference.store_kind) {
+        (Changed, _) => describe_change(state, kind, difference),
+        (MissingExpiry, _) => format!("leaves the key `{state}` without an expiry"),
+        (_, StoreKind::Table) if difference.extra == Some(Extra::Undeleted) => {
+            format!("never deletes a row of `{state}`")
+        }
+        _ if difference.extra == Some(Extra::Undeleted) => format!("never deletes `{state}`"),
         // The S3 store lists unfinished multipart uploads under this name.
         (Duplicate | Unexpected, StoreKind::Objects) if state.ends_with("/.uploads") => {
-            "an unfinished upload is left behind".to_owned()
+            "leaves an unfinished upload".to_owned()
         }
-        (Duplicate, StoreKind::Objects) => format!("an extra object `{state}` is left behind"),
-        (Missing, _) => format!("a write to `{state}` is lost"),
-        (Duplicate, StoreKind::Table) => format!("a row of `{state}` is written twice"),
-        (Duplicate, StoreKind::Queue) => format!("a message to `{state}` is sent twice"),
-        (Duplicate, _) => format!("`{state}` is written twice"),
-        (Unexpected, StoreKind::Table) => format!("`{state}` gets an unexpected row"),
-        (Unexpected, StoreKind::Queue) => format!("a message stays in `{state}`"),
-        (Unexpected, _) => format!("`{state}` is left behind"),
+        _ if difference.extra == Some(Extra::Orphan) => format!("leaves an extra `{state}`"),
+        (Missing, StoreKind::Table) => format!("never writes a row of `{state}`"),
+        (Missing, StoreKind::Queue) => format!("never sends a message to `{state}`"),
+        (Missing, StoreKind::Schema) => format!("never creates `{state}`"),
+        (Missing, _) => format!("never writes `{state}`"),
+        (Duplicate, StoreKind::Table) => format!("writes a row of `{state}` twice"),
+        (Duplicate, StoreKind::Queue) => format!("sends a message to `{state}` twice"),
+        (Duplicate, _) => format!("writes `{state}` twice"),
+        (Unexpected, StoreKind::Table) => format!("leaves an extra row in `{state}`"),
+        (Unexpected, StoreKind::Queue) => format!("leaves a message in `{state}`"),
+        (Unexpected, _) => format!("leaves `{state}` behind"),
     }
 }
 
-fn describe_change(window: &Window<'_>, difference: &Difference) -> String {
-    let state = window.key.state.to_string();
+fn describe_change(state: &str, kind: Mark, difference: &Difference) -> String {
     let mut changes = difference.changes.iter();
     let change = changes.find(|change| state.ends_with(&change.path));
     let value = change.and_then(|change| Some(change.actual.as_ref()?.to_string()));
     // In a row that lacks an update, a higher number is more likely a status code than a count.
-    let lacks_update = difference
-        .changes
-        .iter()
-        .any(|change| change.direction == Direction::TooLittle);
-    match (
-        window.key.kind,
-        value.filter(|value| value.len() <= MAX_VALUE_LEN),
-    ) {
-        (Mark::Lost, _) => format!("an update of `{state}` is lost"),
-        (Mark::Duplicated, _) if !lacks_update => format!("`{state}` is updated twice"),
-        (_, Some(value)) => format!("`{state}` ends as {value}"),
-        (_, None) => format!("`{state}` ends with the wrong value"),
+    let mut changes = difference.changes.iter();
+    let lacks_update = changes.any(|change| change.direction == Direction::TooLittle);
+    match (kind, value.filter(|value| value.len() <= MAX_VALUE_LEN)) {
+        (Mark::Lost, _) => format!("loses an update of `{state}`"),
+        (Mark::Duplicated, _) if !lacks_update => format!("updates `{state}` twice"),
+        (_, Some(value)) => format!("leaves `{state}` at {value}"),
+        (_, None) => format!("leaves a wrong value in `{state}`"),
     }
 }
 
 fn describe_reasons(mut reasons: impl Iterator<Item = ReasonId>) -> String {
     let text = reasons.find_map(|id| {
         Some(match id {
-            ReasonId::UnfinishedWork => "the job is stuck".to_owned(),
-            ReasonId::NoTimeout => "the job is blocked".to_owned(),
-            ReasonId::SlowRecovery => "the recovery takes too long".to_owned(),
-            ReasonId::CannotStart => "the process cannot start again".to_owned(),
-            ReasonId::NotAccepted => "the message is never accepted".to_owned(),
-            ReasonId::Rule(Rule::MessageLost) => "the message is lost".to_owned(),
-            ReasonId::Rule(rule) => format!("the rule `{}` is violated", rule.id()),
+            ReasonId::UnfinishedWork => "gets stuck".to_owned(),
+            ReasonId::NoTimeout => "waits forever".to_owned(),
+            ReasonId::SlowRecovery => "recovers too slowly".to_owned(),
+            ReasonId::CannotStart => "cannot start again".to_owned(),
+            ReasonId::NotAccepted => "never accepts the message".to_owned(),
+            ReasonId::Rule(Rule::MessageLost) => "loses the message".to_owned(),
+            ReasonId::Rule(rule) => format!("violates the rule `{}`", rule.id()),
             _ => return None,
         })
     });
-    text.unwrap_or_else(|| "the job is stuck".to_owned())
+    text.unwrap_or_else(|| "gets stuck".to_owned())
 }
 
 fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
@@ -218,7 +314,9 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
         FaultKind::Race => {
             let other = test.against.as_ref().map(|kind| format!("`{kind}`"));
             let is_job = flow.calls_of(process).any(|call| call.kind.is_delivery());
-            let usual = if test.races_its_repeat() {
+            let usual = if test.races_its_job {
+                "its job"
+            } else if test.races_its_repeat() {
                 "a repeat of the request"
             } else if is_job {
                 "another job"
@@ -258,7 +356,17 @@ pub(crate) fn cause(
     let held = flow
         .target(&window.example().test)
         .map_or_else(|| next.clone(), |target| flow.quote(target));
+    let held = if shape == Shape::LostUpdate || shape == Shape::StaleOverwrite {
+        overwrite_after(flow, blamed, window).map_or(held, |write| flow.quote(write))
+    } else if shape == Shape::CheckThenAct {
+        next_write(flow, window).map_or(held, |write| flow.quote(write))
+    } else {
+        held
+    };
     match shape {
+        Shape::SkippedCommit => {
+            format!("a cursor skips a late commit: {call} has moved past the row before {held}")
+        }
         Shape::AcknowledgedTooEarly => {
             format!("acknowledged too early: {call} takes the message off its queue before {next}")
         }
@@ -313,57 +421,134 @@ pub(crate) fn cause(
     }
 }
 
-/// Returns the usual fix for a shape. `store` is the kind of state that is damaged.
-pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
-    // An object store has neither transactions nor locks.
-    let is_object = store == Some(StoreKind::Objects);
-    let is_key = store == Some(StoreKind::Keys);
-    match shape {
-        Shape::TwoWrites if is_object => "let a retry finish the remaining writes",
-        Shape::LostUpdate | Shape::CheckThenAct | Shape::StaleOverwrite if is_object => {
+/// Returns the first write that follows `read` in its process, and that changes a damaged record.
+fn overwrite_after<'f>(
+    flow: &'f Flow,
+    read: &FlowCall,
+    window: &Window<'_>,
+) -> Option<&'f FlowCall> {
+    let mut later = flow
+        .calls_of(read.process.as_str())
+        .skip_while(|call| !std::ptr::eq(*call, read));
+    later.find(|call| {
+        let mut changed = window
+            .example()
+            .differences
+            .iter()
+            .filter(|row| row.kind == DifferenceKind::Changed);
+        is_write(call) && changed.any(|row| uses(call, row))
+    })
+}
+
+/// Returns the held call, or else the first one after it that is not a read.
+fn next_write<'f>(flow: &'f Flow, window: &Window<'_>) -> Option<&'f FlowCall> {
+    let held = flow.target(&window.example().test)?;
+    let mut rest = flow
+        .calls_of(held.process.as_str())
+        .skip_while(|call| !std::ptr::eq(*call, held));
+    rest.find(|call| call.kind != CallKind::Read || is_write(call))
+}
+
+/// The kind of server whose features a fix can use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Medium {
+    Database,
+    Keys,
+    Objects,
+    Http,
+    Mail,
+    Queue,
+}
+
+impl Medium {
+    pub(crate) fn of(flow: &Flow, call: &FlowCall) -> Self {
+        match &call.call.signature {
+            _ if call.kind == CallKind::Enqueue
+                && !flow.databases.contains(&call.call.dependency) =>
+            {
+                Self::Queue
+            }
+            Signature::Statements(_) | Signature::Commit(_) => Self::Database,
+            Signature::Commands(_) => Self::Keys,
+            Signature::Request { .. } => Self::Http,
+            Signature::Action { .. } if call.kind.is_request() => Self::Mail,
+            Signature::Action { .. } => Self::Objects,
+        }
+    }
+}
+
+/// Returns the usual fix for a shape whose blamed call goes to `medium`, and what it trades away.
+pub(crate) fn fix(shape: Shape, medium: Medium) -> &'static str {
+    use Shape::{CheckThenAct, LostUpdate, NotIdempotent, StaleOverwrite, TwoWrites, WriteSkew};
+    match (shape, medium) {
+        // These have neither transactions nor locks.
+        (TwoWrites, Medium::Objects | Medium::Http) => {
+            "let a retry finish the remaining writes; each must then be safe to repeat"
+        }
+        (LostUpdate | CheckThenAct | StaleOverwrite, Medium::Objects | Medium::Http) => {
             "write with `If-Match` or `If-None-Match`, and start again if that fails"
         }
-        Shape::LostUpdate | Shape::CheckThenAct | Shape::WriteSkew if is_key => {
+        (TwoWrites, Medium::Keys) => "make both writes in one `MULTI` or one script",
+        (LostUpdate | CheckThenAct | WriteSkew, Medium::Keys) => {
             "read and write in one command or script, or `WATCH` the key and start again if it changes"
         }
-        Shape::NotIdempotent if store == Some(StoreKind::Requests) => {
-            "send the same idempotency key on every attempt, and name its header under the route's \
-             `idempotency`; if the service has none, record each request at once and let only one \
-             attempt run at a time, which makes a repeat rare"
+        (NotIdempotent, Medium::Http) => {
+            "send the same idempotency key on every attempt, and name its header under the route's `idempotency`"
         }
-        Shape::AcknowledgedTooEarly => "acknowledge the message only after the work is committed",
-        Shape::MarkedTooEarly => "do the work first, and mark it as done afterwards",
-        Shape::TwoWrites => "make both writes in one transaction",
-        Shape::CommitWithoutEnqueue => {
-            "write the job to an outbox in the same transaction, or enqueue it again on a retry"
+        (NotIdempotent, Medium::Mail) => {
+            "record each mail right after it is sent, and skip it on a retry; a crash in between still repeats one"
         }
-        Shape::NotIdempotent => {
-            "give the write a key that is the same on every attempt, or record that it is done"
+        (NotIdempotent, Medium::Queue) => {
+            "make the job that it enqueues safe to run twice, or give that job a fixed ID"
         }
-        Shape::NoTimeout => {
-            "give the call a timeout; if it has a longer one, set `limits.idle` above it"
+        (NotIdempotent, _) => {
+            "give the write a key that is the same on every attempt, or record in the same step that it is done"
         }
-        Shape::BlockedQueue => {
-            "go on with the next job after an error, and give up on a job after a few attempts"
+        (Shape::AcknowledgedTooEarly, _) => {
+            "acknowledge the message only after the work is committed; the job can then run twice"
         }
-        Shape::StaleArgument => {
+        (Shape::MarkedTooEarly, _) => {
+            "do the work first, and mark it as done afterwards; a crash in between then repeats it"
+        }
+        (TwoWrites, _) => "make both writes in one transaction",
+        (Shape::CommitWithoutEnqueue, _) => {
+            "write the job to an outbox in the same transaction, or enqueue it again on a retry; it can then run twice"
+        }
+        (Shape::NoTimeout, _) => {
+            "give the call a timeout, after which it may still take effect; if it has a longer one, set `limits.idle` above it"
+        }
+        (Shape::BlockedQueue, _) => {
+            "go on with the next job after an error, and give up on a job after a few attempts; jobs can then overtake it"
+        }
+        (Shape::StaleArgument, _) => {
             "pass the record's ID to the job, and write only the columns that it changes"
         }
-        Shape::LostUpdate => "change the value in one statement, or lock the row with `for update`",
-        Shape::CheckThenAct => {
-            "take a lock before the check, or let the write itself check the condition"
+        (LostUpdate, _) => {
+            "change the value in one statement, or read it with `for update`; other jobs then wait for that row"
         }
-        Shape::WriteSkew => "lock a row that both jobs share before either of them reads",
-        Shape::EnqueueBeforeCommit => "enqueue the job after the commit, or through an outbox",
-        Shape::StaleOverwrite => {
+        (CheckThenAct, _) => {
+            "add a unique constraint, or lock a row that both share before the check; they then take turns"
+        }
+        (WriteSkew, _) => {
+            "lock a row that both jobs share before either of them reads; they then take turns"
+        }
+        (Shape::EnqueueBeforeCommit, _) => {
+            "enqueue the job after the commit, which a crash can then prevent, or through an outbox"
+        }
+        (StaleOverwrite, _) => {
             "read and write in the same job under a lock, or let a version reject older writes"
         }
-        Shape::Deadlock => {
+        (Shape::SkippedCommit, _) => {
+            "mark each row as processed instead of remembering a position; that costs a write for each row"
+        }
+        (Shape::Deadlock, _) => {
             "take the locks in the same order everywhere, and retry an aborted transaction"
         }
-        Shape::ClaimNotReleased => "let the claim expire, so that another attempt can take over",
-        Shape::ErrorNotRetried => {
-            "retry the call, or make the job safe to repeat and then let its queue retry it"
+        (Shape::ClaimNotReleased, _) => {
+            "let the claim expire, so that another attempt can take over; a slow job can then run twice"
+        }
+        (Shape::ErrorNotRetried, _) => {
+            "retry the call, or let the queue retry the job, which must then be safe to repeat"
         }
     }
 }
@@ -375,12 +560,19 @@ mod tests {
     use crate::for_tests::{after, failed, flow, nth, status, test};
     use crate::judge::damage::windows;
     use crate::model::fault_kind::FaultKind::{Kill, LostReply, Rejected};
-    use crate::model::outcome::{MarkReason, Outcome};
+    use crate::model::outcome::MarkReason;
 
     #[test]
     fn title_names_the_damage_and_the_whole_window() {
         let flow = flow("receive, update a, select, insert b, POST /c, update a, ack");
-        let title = |outcomes: &[Outcome]| title(&flow, &windows(&flow, outcomes)[0]);
+        let title = |outcomes: &[Outcome]| {
+            let window = &windows(&flow, outcomes)[0];
+            format!(
+                "{}: {}",
+                title(&flow, window, &["shop.tasks.ship".to_owned()]),
+                when(&flow, window)
+            )
+        };
         let lost = |test| failed(test, &[(Missing, "partner/c")]);
         let mut wrong = lost(nth(after(Kill, "update a"), 2));
         wrong.differences = vec![status("a", "sending")];
@@ -404,12 +596,22 @@ mod tests {
             title(&[stuck]),
         ];
         insta::assert_snapshot!(titles.join("\n"), @r#"
-        the request `POST /c` is lost if `worker` dies between `update a` and `POST /c`
-        the request `POST /c` is lost if `worker` gets an error from `select` or a later call
-        a row of `b` is written twice if `worker` loses the reply to `insert b`
-        the key `redis/quota` never expires if `worker` dies after `ack`
-        `a.status` ends as "sending" if `worker` dies between `update a` (call 2) and `ack`
-        the job is stuck if `worker` dies after `other`
+        `ship` never sends `POST /c` after a crash: `worker` dies between `update a` and `POST /c`
+        `ship` never sends `POST /c` after an error from `database`: `worker` gets an error from `select` or a later call
+        `ship` writes a row of `b` twice after a lost reply from `database`: `worker` loses the reply to `insert b`
+        `ship` leaves the key `redis/quota` without an expiry after a crash: `worker` dies after `ack`
+        `ship` leaves `a.status` at "sending" after a crash: `worker` dies between `update a` (call 2) and `ack`
+        `ship` gets stuck after a crash: `worker` dies after `other`
         "#);
+    }
+
+    #[test]
+    fn a_long_title_loses_the_start_of_its_longest_names() {
+        let title = |table: &str| fit(&format!("`ship` never writes a row of `{table}`"));
+        assert_eq!(
+            title(&format!("{}_open_orders", "x".repeat(200))),
+            "`ship` never writes a row of `…open_orders`"
+        );
+        assert_eq!(title(&"x".repeat(200)).chars().count(), MAX_TITLE_LEN);
     }
 }

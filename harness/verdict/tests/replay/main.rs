@@ -21,13 +21,16 @@ use std::{env, fs, io, panic, thread};
 use flate2::read::GzDecoder;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
+use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile as _, parse};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
-use rehearsal_verdict::{Analysis, Recording, Rerun, Section, Summary, analyze};
+use rehearsal_verdict::{Analysis, FaultKind, Recording, Rerun, Section, Summary, analyze, damage};
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cases");
 /// Every clone gets each version of each recording.
 const MAX_TOTAL_BYTES: u64 = 15_000_000;
+const MAX_BODY_LINES: usize = 9;
+const MAX_TITLE_LEN: usize = 120;
 
 /// Returns the paths in `directory` in order, or none if it does not exist.
 fn list(directory: &Path) -> Vec<PathBuf> {
@@ -93,24 +96,23 @@ fn report(
     let Analysis { plan, outcomes, .. } = analysis;
     let shard = recording.request.shard;
     let run = GatedRun::new(plan, outcomes, &recording.request);
-    let mut summary = Summary {
-        plan,
-        outcomes,
-        rerun: Rerun::Command(Vec::new()),
-        gate: None,
-    };
+    let summary = Summary::new(plan, outcomes, Rerun::Command(Vec::new()));
+    assert_nothing_is_hidden(&summary);
     let mut text = String::new();
-    // Every finding is shown in full, but one statement of an ORM can fill a page.
-    for Section { heading, body, .. } in summary.sections(SqlDetail::Full) {
-        text += &SqlDetail::Short.format_text(&format!("{heading}\n{body}\n"));
+    for Section { heading, body, .. } in summary.sections(SqlDetail::Short) {
+        let _ = write!(text, "{heading}\n{body}");
+    }
+    // The terminal has no room for the tests of a finding, but a change of their grouping must show.
+    for finding in summary.findings() {
+        let tests = finding.details.iter().find(|fact| fact.label == "tests");
+        let _ = writeln!(text, "tests of {}: {}", finding.title, tests.unwrap().text);
     }
     text += &summary.tables(SqlDetail::Short);
     let overview = summary.overview(0, Duration::ZERO, SqlDetail::Full);
     text += &SqlDetail::Short.format_text(&overview);
     let _ = writeln!(text, "verdict: {}", summary.exit(shard));
     if let Some(accepted) = accepted {
-        let gate = accepted.check(&run);
-        summary.gate = Some(&gate);
+        let summary = summary.with_gate(Some(accepted.check(&run)));
         let _ = writeln!(
             text,
             "---- checked against the first: {}",
@@ -124,7 +126,7 @@ fn report(
                 finding.title
             );
         }
-        for (status, line) in &gate.lines {
+        for (status, line) in &summary.gate().unwrap().lines {
             let _ = writeln!(text, "{status}: {line}");
         }
     } else {
@@ -140,6 +142,55 @@ fn report(
         *accepted = Some(parse(&file).unwrap());
     }
     printable(&text)
+}
+
+/// Checks that the full text of some finding names each failed test with each of its kinds of damage, and
+/// that the short text keeps its limits.
+fn assert_nothing_is_hidden(summary: &Summary<'_>) {
+    let findings = summary.findings();
+    let sections = summary.sections(SqlDetail::Full);
+    for (index, outcome) in summary.outcomes.iter().enumerate() {
+        for key in damage(outcome).keys() {
+            // The differences of a test restate its reasons.
+            if key.state.address().is_none() && !outcome.differences.is_empty() {
+                continue;
+            }
+            let test = outcome.test.to_string();
+            let is_shown = findings.iter().zip(&sections).any(|(finding, section)| {
+                finding.tests.contains(&index)
+                    && section
+                        .body
+                        .lines()
+                        .any(|line| line.contains(&test) && line.contains(&key.state.to_string()))
+            });
+            assert!(is_shown, "no finding shows {key} for {test}");
+        }
+    }
+    for (finding, section) in findings.iter().zip(summary.sections(SqlDetail::Short)) {
+        let limit = if finding.verdict == Exit::Passed {
+            0
+        } else {
+            MAX_BODY_LINES
+        };
+        assert!(
+            section.body.trim_end().lines().count() <= limit,
+            "{}",
+            section.body
+        );
+        assert!(
+            finding.title.chars().count() <= MAX_TITLE_LEN,
+            "{}",
+            finding.title
+        );
+        let is_race = |test: &usize| summary.outcomes[*test].test.fault == FaultKind::Race;
+        let is_crash = |test: &usize| summary.outcomes[*test].test.fault.kills();
+        let is_log = finding.details.iter().any(|fact| fact.label == "hint");
+        assert!(
+            is_log || !finding.tests.iter().any(is_race) || !finding.tests.iter().any(is_crash),
+            "a race has joined a crash in: {}",
+            finding.title
+        );
+    }
 }
 
 fn assert_report(case: &Path) {

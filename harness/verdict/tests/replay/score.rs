@@ -106,8 +106,8 @@ fn subject<'a>(labels: &'a Labels, finding: &Finding) -> &'a str {
     label(labels, &finding.tests[0], &finding.damage[0]).unwrap()
 }
 
-const COLUMNS: [&str; 9] = [
-    "findings",
+const COLUMNS: [&str; 10] = [
+    "errors",
     "worth fixing",
     "harmless",
     "false",
@@ -116,6 +116,7 @@ const COLUMNS: [&str; 9] = [
     "missed",
     "wrong cause",
     "no cause",
+    "warnings",
 ];
 
 /// Returns the numbers for [`COLUMNS`], and adds a row to `details` for each defect.
@@ -135,7 +136,12 @@ fn score(case: &Path, details: &mut Table) -> [usize; COLUMNS.len()] {
     }
     let mut totals = [0; COLUMNS.len()];
     for (id, defect) in &labels {
-        let own = by_defect.remove(id.as_str()).unwrap_or_default();
+        let own = by_defect
+            .remove(id.as_str())
+            .unwrap_or_default()
+            .into_iter();
+        let (own, warnings): (Vec<_>, Vec<_>) =
+            own.partition(|finding| finding.warnings.is_empty());
         let causes: Vec<&str> = own
             .iter()
             .filter_map(|finding| Some(finding.shape?.id()))
@@ -157,6 +163,7 @@ fn score(case: &Path, details: &mut Table) -> [usize; COLUMNS.len()] {
             if_real(usize::from(!is_shown)),
             if_real(wrong.count()),
             if_real(own.len() - causes.len()),
+            warnings.len(),
         ];
         details.add_row(cells(&format!("{}: {id}", name_of(case)), row));
         totals = add(totals, row);
@@ -193,10 +200,10 @@ fn score_of_the_applications() {
         }
     }
     applications.add_row(cells("all", totals));
-    let [findings, worth_fixing, _, _, defects, hidden, missed, ..] = totals;
+    let [errors, worth_fixing, _, _, defects, hidden, missed, ..] = totals;
     let text = format!(
-        "{} % of the findings are worth fixing. {worth_fixing} findings report {} defects.\n\n{applications}\n\n{details}",
-        100 * worth_fixing / findings,
+        "{} % of the errors are worth fixing. {worth_fixing} errors report {} defects.\n\n{applications}\n\n{details}",
+        100 * worth_fixing / errors,
         defects - hidden - missed,
     );
     println!("{text}");

@@ -12,11 +12,11 @@ use rehearsal_gherkin::Evidence;
 use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::GatedRun;
-use rehearsal_verdict::{Missing, Recording, Rerun, Summary};
+use rehearsal_verdict::{Effort, Missing, Recording, Rerun};
 
 use super::scope::ScopeArguments;
-use super::{Conclusion, accept_command, check, print_findings, to_gate_error};
-use crate::cli::options::{AcceptArguments, SystemArguments};
+use super::{Conclusion, accept_command, print_findings, summarize, to_gate_error};
+use crate::cli::options::{GateArguments, SystemArguments};
 use crate::cli::{CommandError, Console, ManifestArgument};
 
 /// A run that was interrupted early lacks hundreds of tests.
@@ -26,22 +26,23 @@ const MAX_LISTED: usize = 10;
 pub(in crate::cli) fn analyze(
     path: &Path,
     manifest: &ManifestArgument,
-    gate: &AcceptArguments,
+    gate: &GateArguments,
     sql: SqlDetail,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let started = Instant::now();
     let recording = read_recording(path).map_err(|error| {
         CommandError::invalid(miette::miette!(
-            help = "`rehearse explore` saves a recording at its end; pass the directory that it prints after `results:`",
+            help = "`rehearse explore` saves a recording at its end; pass the directory of that run, such as `reports/latest`",
             "{error}"
         ))
     })?;
     let request = &recording.request;
     if !request.job_names.is_empty() || request.point.is_some() || request.shard.is_some() {
-        gate.reject("a run with `--job`, `--point` or `--shard`")?;
+        gate.files
+            .reject("a run with `--job`, `--point` or `--shard`")?;
     }
-    let files = gate.open(manifest)?;
+    let files = gate.files.open(manifest)?;
     let system = Arc::new(restore(&recording, manifest, console)?);
     if let Some(Shard { number, of }) = request.shard {
         console.print(&format!(
@@ -57,18 +58,24 @@ pub(in crate::cli) fn analyze(
     // A recording may have been copied without the rest of its run.
     let scope = ScopeArguments::read(&request.directory).ok();
     let options = scope.as_ref().map(ScopeArguments::to_args);
-    let run = GatedRun::new(&analysis.plan, &analysis.outcomes, request);
-    let checked = check(&files, &run);
-    let summary = Summary {
-        plan: &analysis.plan,
-        outcomes: &analysis.outcomes,
-        rerun: Rerun::Command([options.unwrap_or_default(), arguments.to_args()].concat()),
-        gate: checked.as_ref(),
+    let run = GatedRun {
+        denies_warnings: gate.deny.denies_warnings(),
+        ..GatedRun::new(&analysis.plan, &analysis.outcomes, request)
     };
+    let rerun = [
+        options.unwrap_or_default(),
+        gate.deny.to_args(),
+        arguments.to_args(),
+    ];
+    let summary = summarize(&files, &run, Rerun::Command(rerun.concat()));
     if !analysis.plan.tests.is_empty() {
         print_findings(&summary, sql, console);
-        let overview = summary.overview(analysis.outcomes.len(), started.elapsed(), sql);
-        console.print(&format!("{}\n{overview}", summary.tables(sql)));
+        let effort = Effort {
+            tested: analysis.outcomes.len(),
+            duration: started.elapsed(),
+            ..Effort::default()
+        };
+        console.print(&summary.ending(&effort, sql));
     }
     let missing = describe_missing(&analysis.missing);
     if let Some(text) = &missing {

@@ -1,4 +1,5 @@
-//! Prints the progress of an exploration, and each finding as soon as a test shows it.
+//! Prints the progress of an exploration. With `--verbose`, it also prints each test, and each error as
+//! soon as a test shows it.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -12,12 +13,14 @@ use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_run::Exit;
 use rehearsal_verdict::gate::AcceptedFindings;
-use rehearsal_verdict::{DamageKey, Outcome, Owner, Rerun, TestPlan, findings};
+use rehearsal_verdict::{DamageKey, Outcome, Rerun, TestPlan, findings};
 
 use crate::cli::Console;
 
 /// A whole row can fill a screen, and the finding shows it later.
 const MAX_SUSPICION_LEN: usize = 120;
+/// A log has no progress bar, so it gets a line after this many tests.
+const LOG_INTERVAL: usize = 25;
 
 pub(super) struct ProgressPrinter<'a> {
     manifest: &'a Manifest,
@@ -84,6 +87,7 @@ impl<'a> ProgressPrinter<'a> {
                 let text = describe_plan(plan, selected, done, duration);
                 format!("{text}, {}\n", describe_estimate(estimate, limit))
             }
+            Progress::Suspected(_) if self.sql == SqlDetail::Short => return,
             Progress::Suspected(suspicion) => self.describe_suspicion(suspicion),
             Progress::Tested {
                 outcome,
@@ -166,28 +170,35 @@ impl<'a> ProgressPrinter<'a> {
             painter.dim(&time),
         );
         // One test shows only a part of a window. The summary at the end has all of it.
-        if verdict == Exit::Failed
-            && !self
-                .accepted
-                .is_some_and(|accepted| accepted.lists(outcome))
-        {
-            self.failed += 1;
-            for finding in findings(&self.plan, std::slice::from_ref(outcome)) {
-                if !self.printed.contains(&finding.damage[0]) {
-                    let mut title = format!("found: {}", finding.title);
-                    if let Owner::Library { name, .. } = &finding.owner {
-                        let _ = write!(title, " (a known window of {name})");
-                    }
-                    let title = painter.verdict(verdict, &safe(&title));
-                    let rerun = safe(&self.rerun.command(&outcome.test));
-                    let _ = writeln!(text, "{:10}{title}\n{:10}rerun: {rerun}", "", "");
-                }
-                self.printed.extend(finding.damage);
+        let mut errors = findings(&self.plan, std::slice::from_ref(outcome));
+        errors.retain(|finding| {
+            verdict == Exit::Failed
+                && finding.warnings.is_empty()
+                && !self
+                    .accepted
+                    .is_some_and(|accepted| accepted.lists(finding))
+        });
+        self.failed += usize::from(!errors.is_empty());
+        for finding in errors {
+            if !self.printed.contains(&finding.damage[0]) {
+                let title = painter.verdict(verdict, &safe(&format!("found: {}", finding.title)));
+                let rerun = safe(&self.rerun.command(&outcome.test));
+                let _ = writeln!(text, "{:10}{title}\n{:10}rerun: {rerun}", "", "");
             }
+            self.printed.extend(finding.damage);
         }
         let failed = (self.failed > 0).then(|| format!("{} failed · ", self.failed));
-        self.update_bar(done, total, failed.unwrap_or_default() + &left);
-        text
+        let status = failed.unwrap_or_default() + &left;
+        self.update_bar(done, total, status.clone());
+        match self.sql {
+            SqlDetail::Full => text,
+            SqlDetail::Short
+                if self.bar.is_none() && done < total && done.is_multiple_of(LOG_INTERVAL) =>
+            {
+                format!("{done} of {total} tests: {status}\n")
+            }
+            SqlDetail::Short => String::new(),
+        }
     }
 }
 

@@ -225,6 +225,7 @@ pub(super) fn build_request(
         each_call: false,
         real_time: scope.real_time,
         point: arguments.point.clone(),
+        only: Vec::new(),
         fork: !arguments.no_fork,
         inspect: arguments.inspect,
         keep: arguments.keep.keep,

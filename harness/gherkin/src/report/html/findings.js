@@ -1,23 +1,32 @@
 "use strict";
 // Renders the findings of an exploration, each with two sequence diagrams.
-const ROW = 30, HEAD = 34, MIN_LANE = 96;
+const ROW = 30, HEAD = 34;
+// A diagram is never wider than this many pixels, which fit on a laptop. Longer labels are cut.
+const MAX_WIDTH = 1100, MIN_LANE = 96;
 // The approximate width of a character of a label, in pixels. Text is not measured, because a
 // closed `details` element has no layout.
 const CHARACTER = 6.9;
+const FAULT_CLASSES = ["crashes", "errors", "repeats", "races", "hangs"];
+const SAFETY = { safe: ["passed", "✓"], unsafe: ["failed", "✗"], warning: ["warning", "~"], untested: ["muted", "·"] };
 
 function renderJobs() {
   if (!run.jobs.length) return;
-  const link = (index) => make("div", {}, make("a", { href: `#f${index}`, title: run.findings[index].title }, run.findings[index].shape || "other"));
+  const link = (index) => [make("a", { href: `#f${index}`, title: run.findings[index].title }, String(index + 1)), " "];
+  const cell = (safety) => make("td", {}, make("span", { class: `verdict ${SAFETY[safety][0]}` }, `${SAFETY[safety][1]} ${safety}`));
   const rows = run.jobs.map((job) => make("tr", {},
     make("th", { scope: "row" }, job.name),
-    make("td", {}, job.effects.join(", ")),
-    make("td", {}, job.survived.join(", ")),
-    make("td", {}, job.findings.map(link)),
-    make("td", {}, withCode(job.untested))));
-  const headings = ["Job", "Effects", "Survived", "Findings", "Not tested"].map((name) => make("th", { scope: "col" }, name));
+    job.never_ran ? make("td", { colspan: FAULT_CLASSES.length, class: "muted" }, withCode(`never ran: ${job.never_ran}`)) : FAULT_CLASSES.map((name) => cell(job[name])),
+    make("td", {}, job.findings.map(link))));
+  const headings = ["job", ...FAULT_CLASSES, "findings"].map((name) => make("th", { scope: "col" }, name));
   const section = document.getElementById("jobs");
   section.hidden = false;
   section.append(make("div", { class: "grid" }, make("table", {}, make("thead", {}, make("tr", {}, headings)), make("tbody", {}, rows))));
+}
+
+// Returns a text such as "2 errors, 1 warning".
+function countFindings() {
+  const warnings = run.findings.filter((finding) => finding.severity === "warning").length;
+  return `${plural(run.findings.length - warnings, "error")}, ${plural(warnings, "warning")}`;
 }
 
 function renderFindings() {
@@ -26,11 +35,13 @@ function renderFindings() {
   section.append(...run.findings.map((finding, index) => {
     const facts = finding.details.flatMap((fact) => [make("dt", {}, fact.label), make("dd", {}, withCode(fact.text))]);
     const tests = finding.tests.map((test) => make("li", {}, make("a", { href: `#s${test}` }, run.scenarios[test].name)));
-    const label = finding.status || (finding.verdict === "failed" ? finding.owner : finding.verdict);
+    const label = finding.status || (finding.verdict === "inconclusive" ? finding.verdict : finding.severity);
+    const verdict = finding.verdict === "passed" && !finding.status ? "warning" : finding.verdict;
     return make("details", { class: "finding", id: `f${index}`, open: finding.verdict !== "passed" },
-      make("summary", {}, verdictLabel(finding.verdict, label), make("h3", {}, withCode(finding.title))),
+      make("summary", {}, verdictLabel(verdict, label), make("h3", {}, `${index + 1}. `, withCode(finding.title))),
       make("div", { class: "body" }, make("dl", {}, facts),
-        make("div", { class: "diagrams" }, sequenceDiagram("With the fault", finding.with_fault), sequenceDiagram("Without faults", finding.without_fault)),
+        make("div", { class: "diagrams" }, sequenceDiagram("With the fault", finding.with_fault)),
+        finding.without_fault.events.length ? make("details", { class: "diagrams" }, make("summary", {}, "The same work without faults"), sequenceDiagram("Without faults", finding.without_fault)) : null,
         command("Rerun:", finding.rerun),
         make("details", {}, make("summary", {}, `${plural(tests.length, "test")}, each with its timeline`), make("ul", {}, tests))));
   }));
@@ -61,21 +72,29 @@ function lanePositions({ participants, events }) {
 
 function sequenceDiagram(caption, diagram) {
   if (!diagram.events.length) return null;
-  const { positions, widthOf, width } = lanePositions(diagram);
+  // Cut the labels until the diagram fits.
+  let limit = 80, shown, layout;
+  do {
+    const cut = (text) => (text.length > limit ? `${text.slice(0, limit / 2)}…${text.slice(1 - limit / 2)}` : text);
+    shown = { ...diagram, events: diagram.events.map((event) => ({ ...event, whole: event.text, text: cut(event.text) })) };
+    layout = lanePositions(shown);
+    limit -= 8;
+  } while (layout.width > MAX_WIDTH && limit >= 24);
+  const { positions, widthOf, width } = layout;
   const height = HEAD + (diagram.events.length + 0.5) * ROW;
   const box = (x, y, text) => [
     diagramPart("rect", { x: x - widthOf(text) / 2, y: y - 11, width: widthOf(text), height: 22, rx: 5 }),
     diagramPart("text", { x, y: y + 4, "text-anchor": "middle" }, text)];
   const lanes = diagram.participants.map((name, lane) => diagramPart("g", { class: "participant" },
     diagramPart("path", { d: `M${positions[lane]} 24V${height}` }), ...box(positions[lane], 13, name)));
-  const rows = diagram.events.map((event, row) => {
+  const rows = shown.events.map((event, row) => {
     const [from, to, y] = [positions[event.from], positions[event.to], HEAD + (row + 0.7) * ROW];
     const back = to > from ? -7 : 7;
-    return diagramPart("g", { class: event.kind }, ...(event.from === event.to ? box(from, y - 4, event.text) : [
+    return diagramPart("g", { class: event.kind }, diagramPart("title", {}, event.whole), ...(event.from === event.to ? box(from, y - 4, event.text) : [
       diagramPart("path", { d: `M${from} ${y}H${to}m${back} -4L${to} ${y}l${back} 4` }),
       diagramPart("text", { x: Math.min(from, to) + 10, y: y - 6 }, event.text)]));
   });
   const description = `${caption}: ${diagram.events.map((event) => event.text).join(", ")}`;
   return make("figure", {}, make("figcaption", {}, caption),
-    diagramPart("svg", { class: "sequence", width, height, role: "img", "aria-label": description }, ...lanes, ...rows));
+    diagramPart("svg", { class: "sequence", width, viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": description }, ...lanes, ...rows));
 }

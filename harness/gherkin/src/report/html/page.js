@@ -1,7 +1,7 @@
 "use strict";
 // Renders the scenario list, the filter and the details of each scenario.
 const run = JSON.parse(document.getElementById("run").textContent);
-const SYMBOLS = { passed: "✓", failed: "✗", inconclusive: "?", error: "!", invalid: "!", interrupted: "-", "not run": "-" };
+const SYMBOLS = { passed: "✓", warning: "~", failed: "✗", inconclusive: "?", error: "!", invalid: "!", interrupted: "-", "not run": "-" };
 const opened = new Map();
 
 // Creates an element. Strings become text nodes and are never parsed as HTML.
@@ -29,7 +29,7 @@ function renderHeader() {
   document.getElementById("head").append(
     make("h1", {}, `${run.coverage ? "Exploration" : "Rehearsal"} of ${run.system || "a system"}`),
     make("div", { class: "head" }, verdictLabel(run.exit || "interrupted"), make("span", {}, run.description),
-      run.findings.length ? make("span", {}, plural(run.findings.length, "finding")) : null,
+      run.findings.length ? make("span", {}, countFindings()) : null,
       make("span", {}, `${plural(run.scenarios.length, run.noun)}: ${counts}`), make("span", {}, seconds(run.duration)), theme),
     ...run.warnings.map((warning) => make("p", { class: "muted" }, warning)),
     make("p", { class: "muted" }, `run ${run.run}, seed ${run.seed}, reports in `, make("code", {}, run.directory)));
@@ -155,7 +155,7 @@ async function renderDetails(index) {
   const scenario = run.scenarios[index];
   const body = document.querySelector(`#s${index} > .body`);
   if (!run.coverage) body.append(make("p", { class: "muted" }, `${scenario.location} `, scenario.tags.map((tag) => `@${tag} `)));
-  body.append(...scenario.evidence.map((item) => evidence(item, index)),
+  body.append(...[...scenario.evidence, ...(scenario.known || [])].map((item) => evidence(item, index)),
     ...(scenario.warnings || []).map((item) => evidence({ ...item, verdict: "warning" }, index)));
   if (scenario.rerun) body.append(command("Rerun:", scenario.rerun));
   if (scenario.show) body.append(command("View history:", scenario.show));
@@ -204,8 +204,8 @@ function handleShortcut(event) {
 }
 
 renderHeader();
-renderJobs();
 renderFindings();
+renderJobs();
 if (run.coverage) renderExploration();
 renderList();
 renderFilters();

@@ -1,0 +1,272 @@
+//! Decides which damage is only a *warning*. That takes evidence from the test, and damage without any is
+//! an error.
+
+use std::fmt;
+use std::time::Duration;
+
+use rehearsal_checker::check::Rule;
+use rehearsal_core::duration::describe;
+use rehearsal_core::state::StoreKind;
+
+use crate::compare::{Change, Difference, DifferenceKind, Direction, Extra, REPLIES};
+use crate::judge::damage::{DamageKey, Damaged, damage, damage_in};
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::Flow;
+use crate::model::mark::Mark;
+use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
+
+/// The evidence that some damage needs no change to the application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Warning {
+    /// The next run of a periodic job, which has this period, has repaired the damage.
+    Repaired(Duration),
+    /// A library has lost the job in a window that no setting closes.
+    Unavoidable,
+    /// One mail was sent again, because its sender could not know that it had arrived.
+    RepeatedMail,
+    /// After a permanent error, only the refused call and the rest of its job are missing.
+    Refused,
+    /// A request got an error reply, and left nothing half done.
+    ClientKnows,
+    /// An extra file or object remains, and no record refers to it.
+    Litter,
+    /// A column keeps an earlier time instead of the current one, and no statement filters on it.
+    StaleTime,
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Repaired(period) => {
+                return write!(f, "repaired by the next run, within {}", describe(*period));
+            }
+            Self::Unavoidable => "no setting prevents this",
+            Self::RepeatedMail => "the sender cannot know whether the first mail has arrived",
+            Self::Refused => "the call was refused for good, and nothing is repeated or blocked",
+            Self::ClientKnows => "the client got an error, and nothing is half done",
+            Self::Litter => "no record refers to the extra file",
+            Self::StaleTime => "an earlier time remains, and no statement filters on it",
+        })
+    }
+}
+
+/// What the windows around a test have shown about it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Context {
+    /// Whether a library has lost its job in a window that no setting closes.
+    pub(super) is_lost_by_library: bool,
+    /// Whether the damage in question is one repeat of a mail, in every test of its window.
+    pub(super) is_repeated_mail: bool,
+}
+
+/// Returns whether the reason `id` only says again that some work is missing.
+pub(super) fn restates_loss(id: ReasonId) -> bool {
+    matches!(
+        id,
+        ReasonId::Rule(Rule::MessageLost) | ReasonId::UnfinishedWork | ReasonId::NotAccepted
+    )
+}
+
+/// Returns the evidence for the damage `key` of one test. `flows` are all that are known.
+pub(super) fn find(
+    outcome: &Outcome,
+    key: &DamageKey,
+    context: Context,
+    flows: &[Flow],
+) -> Option<Warning> {
+    let has_other_problem = damage(outcome)
+        .keys()
+        .any(|key| matches!(key.state, Damaged::Reason(id) if !restates_loss(id)));
+    if !outcome.mark.is_failure()
+        || has_other_problem
+        || outcome.follow_up == Some(FollowUp::Failed)
+    {
+        return None;
+    }
+    let is_own = |difference: &&Difference| {
+        damage_in(outcome, difference)
+            .iter()
+            .any(|(own, _)| own == key)
+    };
+    let own: Vec<&Difference> = outcome.differences.iter().filter(is_own).collect();
+    let all = |fits: &dyn Fn(&Difference) -> bool| {
+        !own.is_empty() && own.iter().all(|difference| fits(difference))
+    };
+    if let Some(SecondChance::RepairedByNextRun(period)) = outcome.second_chance {
+        return Some(Warning::Repaired(period));
+    }
+    if context.is_lost_by_library
+        && key.kind != Mark::Duplicated
+        && !own.iter().any(|difference| is_kept_key(difference))
+    {
+        return Some(Warning::Unavoidable);
+    }
+    if client_knows(outcome) {
+        return Some(Warning::ClientKnows);
+    }
+    // Work that still waits is a problem, whatever else the test has left.
+    if outcome.has_reason(ReasonId::UnfinishedWork) || outcome.has_reason(ReasonId::NotAccepted) {
+        return None;
+    }
+    let found = [
+        (context.is_repeated_mail, Warning::RepeatedMail),
+        (is_refused(outcome), Warning::Refused),
+        (
+            all(&|difference| difference.extra == Some(Extra::Orphan)),
+            Warning::Litter,
+        ),
+        (
+            all(&|row| has_stale_time(row, key, flows)),
+            Warning::StaleTime,
+        ),
+    ];
+    found
+        .into_iter()
+        .find_map(|(applies, warning)| applies.then_some(warning))
+}
+
+/// A lock that stays, or a key that never expires, outlasts the job that a library has lost.
+fn is_kept_key(difference: &Difference) -> bool {
+    difference.store_kind == StoreKind::Keys
+        && matches!(
+            difference.kind,
+            DifferenceKind::Unexpected | DifferenceKind::MissingExpiry
+        )
+        && difference.extra.is_none()
+}
+
+fn is_refused(outcome: &Outcome) -> bool {
+    let is_missing = |difference: &Difference| {
+        difference.direction() == Direction::TooLittle || difference.extra.is_some()
+    };
+    outcome.test.fault == FaultKind::PermanentError && outcome.differences.iter().all(is_missing)
+}
+
+fn client_knows(outcome: &Outcome) -> bool {
+    // After a fault that is over at once, a server that never accepts the request is broken.
+    let is_refused = outcome.has_reason(ReasonId::NotAccepted)
+        && outcome.test.is_persistent()
+        && outcome.is_untouched
+        && !outcome.has_reason(ReasonId::UnfinishedWork);
+    let is_error =
+        |reply: &Difference| reply.store == REPLIES && reply.kind != DifferenceKind::Missing;
+    is_refused
+        || !outcome.differences.is_empty()
+            && outcome.differences.iter().all(is_error)
+            && !outcome.has_reason(ReasonId::UnfinishedWork)
+}
+
+/// Returns whether the column of `key` in `row` has a time from before the work, and decides nothing.
+fn has_stale_time(row: &Difference, key: &DamageKey, flows: &[Flow]) -> bool {
+    let is_filter = |column: &String| {
+        let calls = flows.iter().flat_map(|flow| &flow.calls);
+        calls
+            .flat_map(|call| call.call.facts.statements())
+            .any(|statement| statement.filters.contains(column))
+    };
+    let is_stale = |change: &Change| {
+        change.expected.is_now()
+            && change.seconds_from_now.is_some_and(|seconds| seconds < 0)
+            && !is_filter(&change.path)
+    };
+    let address =
+        |change: &&Change| key.state.address() == Some(&format!("{}.{}", row.address, change.path));
+    row.store_kind == StoreKind::Table && row.changes.iter().find(address).is_some_and(is_stale)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::DifferenceKind::{Duplicate, Missing, Unexpected};
+    use crate::compare::Expectation;
+    use crate::for_tests::{flow, outcome, status};
+    use crate::model::fault_kind::FaultKind::{Kill, PermanentError, Race, Rejected};
+    use crate::model::outcome::MarkReason;
+
+    /// Returns the evidence for each piece of damage, in the order of the addresses.
+    fn evidence(outcome: &Outcome, context: Context, calls: &str) -> Vec<Option<Warning>> {
+        let keys = damage(outcome).into_keys();
+        keys.map(|key| find(outcome, &key, context, &[flow(calls)]))
+            .collect()
+    }
+
+    fn plain(outcome: &Outcome) -> Vec<Option<Warning>> {
+        evidence(outcome, Context::default(), "take")
+    }
+
+    #[test]
+    fn a_refusal_excuses_only_missing_work() {
+        let lost = (Missing, "a");
+        assert_eq!(
+            plain(&outcome(PermanentError, "take", &[lost])),
+            [Some(Warning::Refused)]
+        );
+        assert_eq!(plain(&outcome(Rejected, "take", &[lost])), [None]);
+        assert_eq!(
+            plain(&outcome(PermanentError, "take", &[lost, (Duplicate, "b")])),
+            [None, None]
+        );
+        let mut blocked = outcome(PermanentError, "take", &[lost]);
+        blocked
+            .reasons
+            .push(MarkReason::new(ReasonId::BlockedQueue, ""));
+        assert_eq!(plain(&blocked), [None, None]);
+    }
+
+    #[test]
+    fn a_library_excuses_neither_a_repeat_nor_a_lock() {
+        let context = Context {
+            is_lost_by_library: true,
+            ..Context::default()
+        };
+        let crashed = outcome(
+            Kill,
+            "take",
+            &[(Missing, "a"), (Duplicate, "b"), (Unexpected, "redis/lock")],
+        );
+        assert_eq!(
+            evidence(&crashed, context, "take"),
+            [Some(Warning::Unavoidable), None, None]
+        );
+    }
+
+    #[test]
+    fn a_client_knows_only_of_an_error_reply_beside_a_correct_state() {
+        let race = |kind, others: &[_]| {
+            let mut race = outcome(
+                Race,
+                "take",
+                &[[(kind, REPLIES)].as_slice(), others].concat(),
+            );
+            race.differences[0].store = REPLIES.to_owned();
+            plain(&race)
+        };
+        assert_eq!(race(Unexpected, &[]), [Some(Warning::ClientKnows)]);
+        assert_eq!(race(Missing, &[]), [None]);
+        assert_eq!(race(Unexpected, &[(Missing, "a")]), [None, None]);
+    }
+
+    #[test]
+    fn a_time_is_stale_only_if_it_is_set_and_nothing_filters_on_it() {
+        let seen = |seconds_from_now, calls| {
+            let mut crashed = outcome(Kill, "take", &[(Missing, "a")]);
+            crashed.differences = vec![status("a", "")];
+            crashed.differences[0].changes[0] = Change {
+                path: "seen".to_owned(),
+                expected: Expectation::Time {
+                    form: "<now>".to_owned(),
+                    example: "".into(),
+                },
+                seconds_from_now,
+                ..status("a", "").changes.remove(0)
+            };
+            evidence(&crashed, Context::default(), calls)
+        };
+        assert_eq!(
+            seen(Some(-900), "select seen from a where id = ?"),
+            [Some(Warning::StaleTime)]
+        );
+        assert_eq!(seen(Some(-900), "select id from a where seen < ?"), [None]);
+        assert_eq!(seen(None, "take"), [None]);
+    }
+}
