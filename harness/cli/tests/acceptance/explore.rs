@@ -80,7 +80,7 @@ fn writes_the_reports_of_run() {
 /// Selects the first failure in the grid of the HTML report.
 const OPEN_FAILED_CELL: &str = r##"
   observed.diagrams = document.querySelectorAll("#findings svg").length;
-  observed.fault = document.querySelector("#findings .fault").textContent;
+  observed.fault = document.querySelector("#findings .fault text").textContent;
   observed.cells = document.querySelectorAll("#grid td a").length;
   observed.coverage = document.getElementById("coverage").innerText;
   const changed = new Promise((done) => addEventListener("hashchange", done));
