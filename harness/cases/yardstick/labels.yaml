@@ -35,11 +35,6 @@ export-stuck:
   worth: fix
   causes: [claim-not-released]
   damage: [{ kind: [build_export] }]
-# This one was not planted. The job retries a broken connection to Redis, but not an error reply.
-receipt-never-enqueued:
-  worth: fix
-  causes: [error-not-retried, commit-without-enqueue]
-  damage: [{ kind: [charge_order], fault: [rejected], test: ['before "LLEN"'] }]
 
 # The job cannot know whether the mail has arrived.
 receipt-repeated:

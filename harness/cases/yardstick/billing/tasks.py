@@ -4,12 +4,10 @@ from datetime import timedelta
 from celery import shared_task
 from django.db import transaction
 from django.utils import timezone
-from kombu.exceptions import OperationalError as BrokerError
-from redis import RedisError
 
 from accounts import audit
 from boxoffice import mail
-from boxoffice.celery import ReliableTask
+from boxoffice.celery import ReliableTask, TemporaryError
 
 from . import provider, receipts
 from .models import Order
@@ -19,7 +17,7 @@ logger = logging.getLogger(__name__)
 TIME_TO_PAY = timedelta(minutes=30)
 
 
-@shared_task(base=ReliableTask, autoretry_for=(*ReliableTask.autoretry_for, BrokerError, RedisError))
+@shared_task(base=ReliableTask)
 def charge_order(order_id):
     with transaction.atomic():
         order = Order.objects.select_for_update().get(pk=order_id)
@@ -32,7 +30,11 @@ def charge_order(order_id):
                 order.status = Order.Status.DECLINED
             order.save(update_fields=["status", "charge_id"])
     if order.status == Order.Status.PAID and order.receipt_sent_at is None:
-        send_receipt.delay(order_id)
+        try:
+            send_receipt.delay(order_id)
+        except Exception as error:
+            # After an error reply from Redis, kombu can raise an AttributeError.
+            raise TemporaryError("cannot enqueue the receipt") from error
     return order.status
 
 
