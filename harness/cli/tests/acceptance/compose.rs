@@ -53,7 +53,11 @@ fn manifest_from_compose_file_passes() {
         manifest.contains("provide: container, image: \"rehearsal/postgres:1\""),
         "{manifest}"
     );
-    assert!(manifest.contains("AWS_REGION: eu-central-1"), "{manifest}");
+    // An env file can hold secrets, so the manifest refers to it.
+    assert!(
+        manifest.contains("${env.AWS_REGION@common.env}") && !manifest.contains("eu-central-1"),
+        "{manifest}"
+    );
     fs::create_dir(project.path().join("features")).unwrap();
     fs::write(project.path().join("features/five.feature"), FEATURE).unwrap();
     let printed = rehearse(&[]);
