@@ -16,8 +16,8 @@ redis:
     # This set also holds retries with a backoff, and the next run of each repeating job.
     "{queue}-delayed": { sorted_set: "bull:{queue}:delayed", recurring: "repeat:" }
     "{queue}-prioritized": { sorted_set: "bull:{queue}:prioritized" }
-    # A parent in a flow waits here until its children have finished. No worker polls this set.
-    "{queue}-parents": { sorted_set: "bull:{queue}:waiting-children", consumed: false }
+    # A parent in a flow waits here until its children have finished. One that stays is unfinished work.
+    "{queue}-parents": { sorted_set: "bull:{queue}:waiting-children" }
     "{queue}-failed": { sorted_set: "bull:{queue}:failed" }
   # Finished jobs are kept by default, so a repeated enqueue leaves another record.
   bookkeeping: ["bull:{queue}:*"]

@@ -7,7 +7,7 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::short_list;
 
 use crate::behavior::workload::Workload;
-use crate::compare::{Comparison, Difference, DifferenceKind, Direction, Expected, State};
+use crate::compare::{Comparison, Difference, Direction, Expected, State};
 use crate::judge::classify::{drop_repeats, keep_only_duplicates};
 use crate::judge::doomed::Doomed;
 use crate::judge::retry_traces::RetryTraces;
@@ -46,8 +46,6 @@ pub(crate) struct Allowances<'a> {
     /// The held call, if it has changed anything.
     pub(crate) held_write: Option<NormalizedCall>,
     pub(crate) traces: Option<RetryTraces<'a>>,
-    /// The queues whose messages are jobs that still wait. Giving up on one job does not excuse another.
-    pub(crate) job_queues: Vec<String>,
 }
 
 impl Allowances<'_> {
@@ -55,15 +53,6 @@ impl Allowances<'_> {
     /// Those are allowed for a doomed job only if it has recorded its failure.
     pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
         drop_repeats(comparison, &self.repeats);
-        let is_waiting = |difference: &mut Difference| {
-            difference.kind == DifferenceKind::Unexpected
-                && self.job_queues.contains(&difference.store)
-        };
-        let gives_up = self.doomed.is_some() || self.excuse.is_some();
-        let waiting: Vec<_> = comparison
-            .differences
-            .extract_if(.., |difference| gives_up && is_waiting(difference))
-            .collect();
         let is_handled = self
             .doomed
             .as_ref()
@@ -71,7 +60,6 @@ impl Allowances<'_> {
         if self.excuse.is_some() {
             keep_only_duplicates(comparison);
         }
-        comparison.differences.extend(waiting);
         if self.is_queued_hold {
             keep_overwrites(&mut comparison.differences, self.held_write.as_ref());
         }

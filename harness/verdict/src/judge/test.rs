@@ -514,20 +514,7 @@ impl<'a> Judge<'a> {
                 .filter(|held| held.kind != ReplyKind::Empty)
                 .map(|held| (*held.call.normalized).clone()),
             traces,
-            job_queues: self.job_queues(),
         }
-    }
-
-    /// Returns the names of the queues in which a library keeps jobs that it has not given up.
-    fn job_queues(&self) -> Vec<String> {
-        let manifest = self.manifest();
-        let queues = manifest.queues().filter(|(dependency, queue)| {
-            let dependency = &manifest.dependencies[*dependency];
-            dependency.preset.is_some() && !dependency.config.is_dead_letter(queue)
-        });
-        queues
-            .map(|(dependency, queue)| format!("{dependency}/{queue}"))
-            .collect()
     }
 
     /// Returns the reason why the system was allowed to give up on a message.
