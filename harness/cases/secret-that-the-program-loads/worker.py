@@ -24,5 +24,5 @@ queue = redis.Redis()
 for job in jobs(queue):
     body = {"api_key": settings["MAIL_API_KEY"], "sender": settings["SENDER"], "text": job.decode()}
     send(json.dumps(body), "application/json")
-    send(json.dumps({"a": [{"accessToken": token, "password": "pw1"}]}), "application/json")
+    send(json.dumps({"a": [{"accessToken": token, "password": "pw!"}]}), "application/json")
     send(urlencode({"user[password]": password}), "application/x-www-form-urlencoded")
