@@ -9,6 +9,6 @@ if [ $# = 3 ]; then
     unshare --mount true || { echo "SKIPPED: cannot mount" >&2; exit; }
     launcher=(unshare --mount sh -c 'mount -t tmpfs -o noexec tmpfs "$TMPDIR" && exec "$@"' sh)
 fi
-"${launcher[@]}" "$REHEARSE" explore --fault rejected | tee out.txt
+"${launcher[@]}" "$REHEARSE" explore --fault rejected --verbose | tee out.txt
 grep -q 'recovery: within 10 min' out.txt
 while read -r directory; do test ! -e "$directory"; done < libraries.txt
