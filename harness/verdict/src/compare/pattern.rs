@@ -32,6 +32,12 @@ static WORD: LazyLock<Regex> = LazyLock::new(|| {
     );
     Regex::new(&word).expect("the regex is valid")
 });
+/// Matches a time as Python and Log4j write it, with a comma before the milliseconds. Without the last
+/// character, the number could be the next column of a CSV file.
+static LOG_TIME: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?-u)^(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d,\d{3})[\]: ]")
+        .expect("the regex is valid")
+});
 static ISO: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&format!("(?-u)^{ISO_TIME}$")).expect("the regex is valid"));
 /// Matches a time without separators, such as `20270105T042318Z` or `20270105042318`.
@@ -225,7 +231,7 @@ impl Part {
                 offset: expected,
                 unit,
             } => {
-                let word = WORD.find(text)?;
+                let word = first_word(text)?;
                 let common = intersect(offset(word.as_str(), period)?, expected.clone());
                 let has_unit = epoch_unit(word.as_str(), period.end()) == *unit;
                 let time = parse_time(word.as_str(), period.end())?;
@@ -405,12 +411,20 @@ pub(super) fn bare_id(word: &str) -> &str {
     }
 }
 
+fn first_word(text: &str) -> Option<regex::Match<'_>> {
+    let word = WORD.find(text)?;
+    let time = text[word.end()..]
+        .starts_with(',')
+        .then(|| LOG_TIME.captures(text)?.get(1));
+    time.flatten().or(Some(word))
+}
+
 /// Splits a text into words and single characters.
 pub(super) fn words(mut text: &str) -> Vec<&str> {
     let mut words = Vec::new();
     while let Some(first) = text.chars().next() {
         let may_be_word = first.is_ascii_alphanumeric() || matches!(first, '%' | '\\');
-        let word = may_be_word.then(|| WORD.find(text));
+        let word = may_be_word.then(|| first_word(text));
         let len = word.flatten().map_or(first.len_utf8(), |word| word.end());
         words.push(&text[..len]);
         text = &text[len..];
@@ -450,12 +464,18 @@ fn epoch_unit(word: &str, now: f64) -> Option<u32> {
 }
 
 /// Parses a date with a time of day, or a Unix timestamp in any unit. Returns Unix seconds.
-pub(super) fn parse_time(word: &str, now: f64) -> Option<f64> {
+pub fn parse_time(word: &str, now: f64) -> Option<f64> {
     if COMPACT_TIME.is_match(word) {
         return parse_time(&COMPACT_TIME.replace(word, "$1-$2-$3 $4:$5:$6"), now);
     }
     if let Ok(number) = word.parse::<f64>() {
         return Some(number / f64::from(epoch_unit(word, now)?));
+    }
+    if let Some((seconds, fraction)) = word
+        .split_once(',')
+        .filter(|(start, _)| ISO.is_match(start))
+    {
+        return parse_time(&format!("{seconds}.{fraction}"), now);
     }
     let decoded = word
         .contains('%')
@@ -475,4 +495,17 @@ pub(super) fn parse_time(word: &str, now: f64) -> Option<f64> {
         None => OffsetDateTime::parse(word, &Rfc2822),
     };
     Some((time.ok()? - OffsetDateTime::UNIX_EPOCH).as_seconds_f64())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_milliseconds_of_a_log_belong_to_its_time() {
+        let time = "1970-01-01 00:00:01,250";
+        assert_eq!(words(&format!("[{time}]")), ["[", time, "]"]);
+        assert_eq!(parse_time(time, 0.0), Some(1.25));
+        assert_eq!(words(time), ["1970-01-01 00:00:01", ",", "250"]);
+    }
 }
