@@ -22,6 +22,9 @@ pub struct Store {
     limit: usize,
     /// The number of samples that this harvest has added, by the start of their names.
     added: BTreeMap<String, usize>,
+    /// The origin of each number that is taken, by the start of the name. It is `None` once this harvest has
+    /// used the number.
+    numbers: BTreeMap<String, BTreeMap<usize, Option<String>>>,
 }
 
 impl Store {
@@ -38,6 +41,7 @@ impl Store {
             directory,
             limit,
             added: BTreeMap::new(),
+            numbers: BTreeMap::new(),
         })
     }
 
@@ -55,13 +59,17 @@ impl Store {
     }
 
     /// Saves `sample` and returns its name, unless its job has enough. The first one for a job replaces
-    /// those of earlier harvests, so that a part of a test suite leaves the other jobs alone.
+    /// those of earlier harvests, so that a part of a test suite leaves the other jobs alone. A sample keeps
+    /// the number that its test had before, and so its saved results.
     pub(crate) fn add(&mut self, sample: &Sample) -> Result<Option<String>, HarvestError> {
         let prefix = prefix_of(sample);
+        let numbers = self.numbers.entry(prefix.clone()).or_default();
         if !self.added.contains_key(&prefix) {
             for path in [list(&self.directory)?, list(&self.directory.join(UNUSED))?].concat() {
                 let stem = path.file_stem().unwrap_or_default().to_string_lossy();
                 if stem.trim_end_matches(|c: char| c.is_ascii_digit()) == prefix {
+                    let origin = Sample::read(&path).map(|old| Some(old.origin));
+                    numbers.extend(stem[prefix.len()..].parse::<usize>().ok().zip(origin.ok()));
                     fs::remove_file(&path).map_err(HarvestError::at(&path))?;
                 }
             }
@@ -71,7 +79,12 @@ impl Store {
             return Ok(None);
         }
         *count += 1;
-        let name = format!("{prefix}{count}");
+        let mut taken = numbers.iter();
+        let own = taken.find(|(_, origin)| origin.as_ref() == Some(&sample.origin));
+        let next = numbers.keys().last().map_or(1, |highest| highest + 1);
+        let number = own.map_or(next, |(number, _)| *number);
+        numbers.insert(number, None);
+        let name = format!("{prefix}{number}");
         let path = self.directory.join(format!("{name}.json"));
         let write = || {
             // Such a file is private, and an interrupt leaves no half of it under the final name.
@@ -137,15 +150,23 @@ mod tests {
 
     use super::*;
 
+    fn sample_of(job: &str) -> Sample {
+        Sample {
+            version: sample::VERSION,
+            job: Some(job.to_owned()),
+            message: Some(sample::Message {
+                queue: "redis/jobs".to_owned(),
+                body: String::new(),
+                hashes: BTreeMap::new(),
+            }),
+            ..Sample::default()
+        }
+    }
+
     fn harvest(root: &Path, jobs: &[&str]) -> Store {
         let mut store = Store::open(root, 2).unwrap();
         for job in jobs {
-            store
-                .add(&Sample {
-                    job: Some((*job).to_owned()),
-                    ..Sample::default()
-                })
-                .unwrap();
+            store.add(&sample_of(job)).unwrap();
         }
         store
     }
@@ -167,6 +188,24 @@ mod tests {
         let second = harvest(root.path(), &["ship"]);
         second.arrange(|_| true).unwrap();
         assert_eq!(names(&second), ["mail#1", "ship#1"]);
+    }
+
+    #[test]
+    fn a_new_test_leaves_the_other_samples_their_numbers() {
+        let root = tempfile::tempdir().unwrap();
+        let add = |origins: &[&str]| {
+            let mut store = Store::open(root.path(), 4).unwrap();
+            let names = origins.iter().map(|origin| {
+                let sample = Sample {
+                    origin: (*origin).to_owned(),
+                    ..sample_of("ship")
+                };
+                store.add(&sample).unwrap().unwrap()
+            });
+            names.collect::<Vec<_>>()
+        };
+        assert_eq!(add(&["b", "c"]), ["ship#1", "ship#2"]);
+        assert_eq!(add(&["a", "b", "c"]), ["ship#3", "ship#1", "ship#2"]);
     }
 
     #[test]
