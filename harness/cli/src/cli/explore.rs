@@ -33,7 +33,7 @@ use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
 use super::console::columns;
 use super::merge::MergedShards;
-use super::options::{AcceptArguments, AcceptedFiles, GateArguments, SystemArguments};
+use super::options::{AcceptedFiles, GateArguments, SystemArguments};
 use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, create_run_directory, route, write_reports,
 };
@@ -101,7 +101,6 @@ pub(super) fn explore(
         Some(run) => arguments.scope.merge_with_saved(run)?,
         None => arguments.scope.clone(),
     };
-    scope.check_gate(&arguments.gate.files)?;
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let _directory = create_run_directory(&info)?;
@@ -541,7 +540,7 @@ fn accept_command(
     gate: &GateArguments,
 ) -> String {
     let arguments = [
-        scope.to_fault_args(),
+        scope.to_selection_args(),
         scope.to_args(),
         system.to_args(),
         gate.to_accept_args(),
@@ -562,7 +561,6 @@ pub(super) fn merge(
     let files = gate.files.open(&system.manifest)?;
     let runs = shards.directories();
     let scope = ScopeArguments::read(runs[0])?;
-    scope.check_gate(&gate.files)?;
     let info = system.new_run(shards.system(), scope.seed);
     let _directory = create_run_directory(&info)?;
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
@@ -573,6 +571,7 @@ pub(super) fn merge(
         outcomes: &merged.outcomes,
         faults: &faults,
         processes: &processes,
+        jobs: scope.jobs(),
         every: scope.is_every_time(),
         repeated: &[],
         denies_warnings: gate.deny.denies_warnings(),

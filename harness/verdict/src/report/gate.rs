@@ -12,6 +12,7 @@ use std::fmt::{self, Write as _};
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::sample::{action_of, is_sample};
 use rehearsal_run::accepted::{AcceptedFile, scalar};
 use serde::Deserialize;
 
@@ -113,6 +114,8 @@ pub struct GatedRun<'a> {
     pub faults: &'a [FaultKind],
     /// The processes that were requested. Empty means all.
     pub processes: &'a [RoleName],
+    /// The job types and samples that were requested. Empty means all.
+    pub jobs: &'a [String],
     /// Whether each fault was injected every time.
     pub every: bool,
     /// Whether warnings count like errors.
@@ -129,6 +132,7 @@ impl<'a> GatedRun<'a> {
             denies_warnings: false,
             faults: &request.fault_kinds,
             processes: &request.processes,
+            jobs: &request.job_names,
             every: request.every,
         }
     }
@@ -141,6 +145,29 @@ impl<'a> GatedRun<'a> {
         let has_process =
             self.processes.is_empty() || self.processes.iter().any(|role| role.as_str() == process);
         has_faults && has_process && !lacks_pairs && trigger.every == self.every
+    }
+
+    /// Returns whether the run has all samples of the job type or the kind of message `action`.
+    fn selects_action(&self, action: Option<&str>) -> bool {
+        let is_whole = |kind: &String| !is_sample(kind) || !self.jobs.contains(kind);
+        let mut kinds = self.plan.flows.iter().flat_map(|flow| &flow.kind);
+        self.jobs.is_empty()
+            || action
+                .is_none_or(|action| kinds.any(|kind| action_of(kind) == action && is_whole(kind)))
+    }
+
+    /// Returns whether the run has all tests of the job, route or process that an entry names.
+    fn selects_job(&self, job: &str) -> bool {
+        let hits_it = |test: &TestCase| {
+            let flow = self.plan.flow_of(test);
+            // A job that the chosen one only enqueues has samples of its own.
+            flow.job_at(test) == job
+                && flow.jobs().all(|named| named != job)
+                && self.selects_action(test.kind.as_deref().map(action_of))
+        };
+        self.jobs.is_empty()
+            || self.jobs.iter().any(|name| name == job)
+            || self.plan.tests.iter().any(hits_it)
     }
 
     /// Returns whether the run would have found damage that `trigger` causes in `process`. A shard
@@ -332,7 +359,7 @@ impl AcceptedFindings {
                 result.damage.insert((harm.clone(), *class), status);
             }
         }
-        let effects = self.check_effects(run.plan);
+        let effects = self.check_effects(run);
         // Work that no longer happens, or is no longer compared, shows no damage either.
         if effects
             .iter()
@@ -397,27 +424,28 @@ impl AcceptedFindings {
         self.findings.iter().find(|entry| entry.harm() == *harm)
     }
 
-    /// Returns whether `run` has every test of these `faults` that the accepted run had.
-    fn is_repeated_by(&self, run: &GatedRun<'_>, faults: Faults) -> bool {
-        self.tested.iter().all(|(process, triggers)| {
-            // Only single faults are listed as tested.
-            let mut own = triggers.iter().filter(|trigger| {
-                trigger.class()
-                    == Trigger {
-                        then: None,
-                        ..faults
-                    }
-            });
-            own.all(|trigger| {
-                run.is_exhaustive(
-                    process,
-                    Trigger {
-                        then: faults.then.map(|_| trigger.fault),
-                        ..*trigger
-                    },
-                )
+    /// Returns whether `run` has every test of these `faults` in `job` that the accepted run had.
+    fn is_repeated_by(&self, run: &GatedRun<'_>, job: &str, faults: Faults) -> bool {
+        run.selects_job(job)
+            && self.tested.iter().all(|(process, triggers)| {
+                // Only single faults are listed as tested.
+                let mut own = triggers.iter().filter(|trigger| {
+                    trigger.class()
+                        == Trigger {
+                            then: None,
+                            ..faults
+                        }
+                });
+                own.all(|trigger| {
+                    run.is_exhaustive(
+                        process,
+                        Trigger {
+                            then: faults.then.map(|_| trigger.fault),
+                            ..*trigger
+                        },
+                    )
+                })
             })
-        })
     }
 
     /// Returns the entries that `run` would have found again, but did not.
@@ -427,7 +455,7 @@ impl AcceptedFindings {
                 && entry
                     .faults
                     .iter()
-                    .all(|faults| self.is_repeated_by(run, *faults))
+                    .all(|faults| self.is_repeated_by(run, &entry.job, *faults))
         };
         self.findings.iter().filter(is_gone).collect()
     }
@@ -437,7 +465,7 @@ impl AcceptedFindings {
         let harm = entry.harm();
         let fixed = entry.faults.iter().filter(|faults| {
             found.get(&harm).is_none_or(|now| !now.contains_key(faults))
-                && self.is_repeated_by(run, **faults)
+                && self.is_repeated_by(run, &entry.job, **faults)
                 && run.has_retested(&entry.job, **faults)
         });
         let fixed: Vec<String> = fixed.map(|faults| format!("`{faults}`")).collect();
@@ -489,14 +517,16 @@ impl AcceptedFindings {
     }
 
     /// Describes the accepted effects that are lost, renamed or newly ignored.
-    fn check_effects(&self, plan: &TestPlan) -> Vec<(Status, String)> {
-        let coverage = &plan.coverage;
+    fn check_effects(&self, run: &GatedRun<'_>) -> Vec<(Status, String)> {
+        let coverage = &run.plan.coverage;
+        let mut selected = self.effects.clone();
+        selected.retain(|effect| run.selects_action(effect.kind.as_deref()));
         let tables = coverage
             .compared
             .get(&StoreKind::Table)
             .map_or(&[][..], Vec::as_slice);
         let mut lines = Vec::new();
-        for (effect, fate) in coverage.effects.trace(&self.effects, tables) {
+        for (effect, fate) in coverage.effects.trace(&selected, tables) {
             let address = effect.address();
             let mut ignored = coverage
                 .ignored
@@ -548,7 +578,8 @@ impl AcceptedFindings {
                 let name = format!("`{trigger}` in `{process}`");
                 if !run.selects(process, *trigger) {
                     skipped.push(name);
-                } else if !can_be_ruled_out(trigger.fault.class())
+                } else if run.jobs.is_empty()
+                    && !can_be_ruled_out(trigger.fault.class())
                     && !tested
                         .get(process)
                         .into_iter()
@@ -562,6 +593,7 @@ impl AcceptedFindings {
                 }
             }
         }
+        skipped.extend((!run.jobs.is_empty()).then(|| "the other jobs".to_owned()));
         if !skipped.is_empty() {
             let skipped = rehearsal_core::text::short_list(skipped);
             lines.push((
@@ -581,7 +613,7 @@ impl AcceptedFindings {
             let mut entry = entry.clone();
             entry
                 .faults
-                .retain(|faults| !self.is_repeated_by(run, *faults));
+                .retain(|faults| !self.is_repeated_by(run, &entry.job, *faults));
             entries.insert(entry.harm(), entry);
         }
         for (harm, faults) in found {
@@ -603,22 +635,23 @@ impl AcceptedFindings {
             .filter(|entry| !entry.faults.is_empty())
             .collect();
         for (process, triggers) in &mut self.tested {
-            triggers.retain(|trigger| !run.selects(process, *trigger));
+            triggers.retain(|trigger| !run.jobs.is_empty() || !run.selects(process, *trigger));
         }
         for (process, triggers) in run.tested() {
             self.tested.entry(process).or_default().extend(triggers);
         }
         self.tested.retain(|_, triggers| !triggers.is_empty());
-        self.effects.clone_from(&run.plan.coverage.effects.changed);
-        self.untested = run
-            .plan
-            .coverage
-            .jobs
-            .untested()
-            .into_keys()
-            .map(str::to_owned)
-            .collect();
-        self.ignored = run.plan.coverage.ignored.iter().cloned().collect();
+        let coverage = &run.plan.coverage;
+        let is_selected = |effect: &Effect| run.selects_action(effect.kind.as_deref());
+        self.effects.retain(|effect| !is_selected(effect));
+        let effects = coverage.effects.changed.iter();
+        self.effects
+            .extend(effects.filter(|effect| is_selected(effect)).cloned());
+        self.untested
+            .retain(|job| !run.jobs.is_empty() && !coverage.jobs.explored.contains_key(job));
+        let untested = coverage.jobs.untested().into_keys();
+        self.untested.extend(untested.map(str::to_owned));
+        self.ignored = coverage.ignored.iter().cloned().collect();
     }
 }
 
@@ -717,6 +750,7 @@ mod tests {
     use crate::compare::DifferenceKind::{self, Duplicate, Missing};
     use crate::for_tests::{after, failed, flow, outcome};
     use crate::model::fault_kind::FaultKind::{Kill, Rejected};
+    use crate::model::flow::Flow;
 
     const MAIL: (DifferenceKind, &str) = (Duplicate, "partner/mail");
     const CHARGE: (DifferenceKind, &str) = (Duplicate, "partner/charges");
@@ -725,6 +759,7 @@ mod tests {
         plan: TestPlan,
         outcomes: Vec<Outcome>,
         faults: Vec<FaultKind>,
+        jobs: Vec<String>,
     }
 
     impl Explored {
@@ -735,7 +770,7 @@ mod tests {
                 .collect();
             let plan = TestPlan {
                 tests,
-                flows: vec![crate::model::flow::Flow::default()],
+                flows: vec![Flow::default()],
                 ..TestPlan::default()
             };
             let outcomes = outcomes.to_vec();
@@ -743,6 +778,7 @@ mod tests {
                 plan,
                 outcomes,
                 faults: vec![Kill, Rejected],
+                jobs: Vec::new(),
             }
         }
 
@@ -771,6 +807,7 @@ mod tests {
                 outcomes: &self.outcomes,
                 faults: &self.faults,
                 processes: &[],
+                jobs: &self.jobs,
                 every: false,
                 repeated: &[],
                 denies_warnings: false,
@@ -830,6 +867,47 @@ mod tests {
         };
         assert_eq!(sample("ship#2").compared_with(&sample("ship#1")), [Known]);
         assert_eq!(sample("pack#1").compared_with(&sample("ship#1")), [New]);
+    }
+
+    #[test]
+    fn a_run_of_one_job_leaves_the_entries_of_the_others_alone() {
+        let explore = |jobs: &[&str], damage: &[(DifferenceKind, &str)]| {
+            let mut explored = Explored::new(&[]);
+            explored.plan.flows.clear();
+            for job in jobs {
+                let kind = Some(format!("{job}#1"));
+                let mut outcome = failed(after(Kill, "take"), damage);
+                outcome.test.kind.clone_from(&kind);
+                explored.plan.tests.push(outcome.test.clone());
+                explored.outcomes.push(outcome);
+                explored.plan.flows.push(Flow {
+                    kind,
+                    ..flow("take, insert a")
+                });
+                explored.plan.coverage.effects.changed.insert(Effect {
+                    kind: Some((*job).to_owned()),
+                    state: (*job).to_owned(),
+                    ..Effect::default()
+                });
+            }
+            explored
+        };
+        let select = |name: &str, damage| Explored {
+            jobs: vec![name.to_owned()],
+            ..explore(&["ship"], damage)
+        };
+        let whole = explore(&["pack", "ship"], &[MAIL]);
+        assert_eq!(select("ship", &[MAIL]).compared_with(&whole), [Known, Note]);
+        assert_eq!(select("ship", &[]).compared_with(&whole), [Fixed, Note]);
+        // Another sample of the job may still show the damage.
+        assert_eq!(select("ship#1", &[]).compared_with(&whole), [Note]);
+
+        let mut accepted = whole.accepted();
+        accepted.accept(&select("ship", &[MAIL]).run());
+        assert_eq!(accepted, whole.accepted());
+        accepted.accept(&select("ship", &[]).run());
+        let jobs = accepted.findings.iter().map(|entry| entry.job.as_str());
+        assert_eq!(jobs.collect::<Vec<_>>(), ["worker (pack)"]);
     }
 
     #[test]
@@ -1011,6 +1089,7 @@ mod tests {
         let mut plan = TestPlan::default();
         plan.coverage.jobs.registered.insert("refund".to_owned());
         let run = GatedRun {
+            jobs: &[],
             plan: &plan,
             outcomes: &[],
             faults: &[],

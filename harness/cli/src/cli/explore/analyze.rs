@@ -38,9 +38,8 @@ pub(in crate::cli) fn analyze(
         ))
     })?;
     let request = &recording.request;
-    if !request.job_names.is_empty() || request.point.is_some() || request.shard.is_some() {
-        gate.files
-            .reject("a run with `--job`, `--point` or `--shard`")?;
+    if request.point.is_some() || request.shard.is_some() {
+        gate.files.reject("a run with `--point` or `--shard`")?;
     }
     let files = gate.files.open(manifest)?;
     let system = Arc::new(restore(&recording, manifest, console)?);

@@ -110,8 +110,8 @@ impl ScopeArguments {
         processes.chain(messages).chain(flags).collect()
     }
 
-    /// Returns the arguments that select the faults, unless they are the default.
-    pub(super) fn to_fault_args(&self) -> Vec<String> {
+    /// Returns the arguments that select the jobs and the faults, unless they are the default.
+    pub(super) fn to_selection_args(&self) -> Vec<String> {
         let faults =
             (self.fault != [DEFAULT_FAULTS]).then(|| format!("--fault={}", self.fault.join(",")));
         let pairs = [
@@ -119,22 +119,14 @@ impl ScopeArguments {
             format!("--pairs={}", self.pairs),
             format!("--seed={}", self.seed),
         ];
-        faults
-            .into_iter()
+        let jobs = self.job.iter().map(|name| format!("--job={name}"));
+        jobs.chain(faults)
             .chain(pairs.into_iter().filter(|_| self.depth > 1))
             .collect()
     }
 
-    /// Rejects `--job` together with `--check` or `--accept`. Those options would treat the jobs
-    /// that `--job` leaves out as removed from the system.
-    pub(super) fn check_gate(&self, gate: &super::AcceptArguments) -> Result<(), CommandError> {
-        if self.job.is_empty() || gate.check.is_none() && gate.accept.is_none() {
-            return Ok(());
-        }
-        Err(CommandError::invalid(miette::miette!(
-            help = "use `--shard` to split a gated run",
-            "`--job` cannot be combined with `--check` or `--accept`"
-        )))
+    pub(super) fn jobs(&self) -> &[String] {
+        &self.job
     }
 
     pub(super) fn is_every_time(&self) -> bool {
