@@ -15,6 +15,7 @@
 //! | `names` | Gives each host name a loopback address, and answers DNS queries. |
 //! | `scope` | Holds what the processes of one rehearsal share, and what they have been refused. |
 //! | `files` | Gives each rehearsal a view of the files, and has the kernel refuse all other writes. |
+//! | `file_log` | Keeps the files that processes have used, on which a cached result depends. |
 //! | `container` | Has the program that installs the filter inside a container. |
 //! | `linux` | Installs the filter and carries out the decisions. |
 //!
@@ -25,6 +26,7 @@
 
 mod container;
 mod family;
+mod file_log;
 mod files;
 mod hooks;
 #[cfg(target_os = "linux")]
@@ -37,6 +39,7 @@ mod unavailable;
 
 pub use container::{Helper, LAUNCHER, LaunchError};
 pub use family::{Family, Identify, Relative};
+pub use file_log::{FileLog, FileLogWriter, FileNote, FileNotes, FileUse};
 pub use files::{
     Change, Confinement, Layers, Refusal, RefusalCause, Sharing, Tree, View, Views, has_landlock,
     is_tool_cache,
@@ -46,7 +49,7 @@ pub use hooks::{GoHooks, SocketWrite};
 pub use linux::{check, contain_family, contain_launcher, contain_this_thread, needs_helper};
 pub use machine::Machine;
 pub use policy::{Table, Target};
-pub use scope::{Event, FileUse, Report, Routes, Scope};
+pub use scope::{Event, Report, Routes, Scope};
 pub use unavailable::Unavailable;
 
 /// Always fails. The crate builds on this platform only for the commands that start no process.

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use rehearsal_core::endpoint::Endpoint;
 
+use crate::file_log::FileLog;
 use crate::files::Confinement;
 use crate::hooks::GoHooks;
 use crate::machine::Machine;
@@ -60,10 +61,6 @@ const DATABASE_SOCKETS: [&str; 7] = [
 
 /// What the harness has set up for one process and its descendants.
 #[derive(Clone, Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "the settings are independent"
-)]
 pub struct Table {
     /// The name of the process in reports.
     pub process: String,
@@ -83,8 +80,8 @@ pub struct Table {
     pub is_isolated: bool,
     /// Where the connections to undeclared addresses go. Without it, they are refused.
     pub observer: Option<SocketAddr>,
-    /// Whether to note the files that a host process uses. That slows each `open` and `stat` down.
-    pub notes_files: bool,
+    /// Where to note the files that a host process uses. That slows each `open` and `stat` down.
+    pub file_log: Option<FileLog>,
     /// Where a host process may write. The supervisor records its writes there.
     pub files: Option<Arc<Confinement>>,
     /// Whether its process group is killed before it changes a file that a rehearsal could notice.
@@ -105,7 +102,7 @@ impl Table {
             adopts_port: false,
             is_isolated: false,
             observer: None,
-            notes_files: false,
+            file_log: None,
             files: None,
             ends_at_write: false,
             go_hooks: GoHooks::default(),

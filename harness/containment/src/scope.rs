@@ -1,12 +1,11 @@
 //! The state of containment: what a rehearsal owns, and what its processes have tried.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::endpoint::Endpoint;
 
+use crate::file_log::FileLog;
 use crate::machine::Machine;
 use crate::policy::{Bound, Owned, Policy, Route, Table, Target, Transport};
 
@@ -27,21 +26,6 @@ pub struct Scope {
 struct State {
     owned: Owned,
     members: Vec<Member>,
-    files: BTreeMap<PathBuf, FileUse>,
-    has_unknown_files: bool,
-}
-
-/// What a process has done with a path, whether or not a file was there. A later variant outweighs
-/// an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FileUse {
-    /// It has run the file, or asked for its metadata.
-    Checked,
-    /// It has only added to the end of the file, as to a log.
-    Appended,
-    Written,
-    /// It has opened the file or directory for reading.
-    Read,
 }
 
 #[derive(Debug)]
@@ -167,16 +151,6 @@ impl Scope {
         reports
     }
 
-    /// Returns the absolute paths that the processes have used, or `None` if any may be missing.
-    pub fn files(&self) -> Option<BTreeMap<PathBuf, FileUse>> {
-        let state = self.state();
-        let mut tables = state.members.iter().map(|member| &member.table);
-        let is_complete = !state.has_unknown_files
-            && !state.members.is_empty()
-            && tables.all(|table| table.notes_files && !table.is_isolated);
-        is_complete.then(|| state.files.clone())
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -199,6 +173,7 @@ impl Routes {
         Scope::new(Arc::clone(&self.scope.machine)).add(Table {
             entries: entries.collect(),
             files: self.table.files.clone(),
+            file_log: self.table.file_log.as_ref().map(FileLog::trunk),
             ends_at_write: true,
             ..Table::new(&self.table.process)
         })
@@ -268,16 +243,6 @@ impl Routes {
         } else {
             state.owned.sockets.insert(path);
         }
-    }
-
-    pub(crate) fn record_file(&self, path: PathBuf, usage: FileUse) {
-        let mut state = self.scope.state();
-        let known = state.files.entry(path).or_insert(usage);
-        *known = usage.max(*known);
-    }
-
-    pub(crate) fn record_unknown_file(&self) {
-        self.scope.state().has_unknown_files = true;
     }
 
     /// Records `event`, unless it is an exact duplicate or exceeds a limit. Connections to one

@@ -1,7 +1,8 @@
 //! Runs an exploration: first the control runs, then one rehearsal per test.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -9,24 +10,33 @@ use std::time::{Duration, Instant};
 use rehearsal_engine::rehearsal::{Environment, RehearsalError};
 use rehearsal_run::{Interrupt, Slot};
 use rehearsal_verdict::behavior::Behavior;
+use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::model::reuse::{Kind, Reuse};
 use rehearsal_verdict::plan::selection;
 use rehearsal_verdict::{
-    Analysis, Effort, Missing, Outcome, Recording, Request, TestCase, TestPlan, analyze, findings,
+    Analysis, Effort, Missing, Outcome, Recording, Request, TestCase, TestPlan, add_concurrent_runs, analyze, findings,
 };
 
 use crate::error::ExploreError;
 use crate::exploration::Exploration;
+use crate::observe::control::loads;
 use crate::observe::recorder::{FirstRuns, Recorder, run_first_controls, run_jobs};
 use crate::results::{OutcomeLog, Outcomes, save_recording};
 use crate::run::tester::{Tested, Tester, run_concurrent};
 use crate::run::trial::{Inspection, Suspicion};
+use crate::saved::{self, Saved};
 use crate::system::clock::now;
+use crate::system::deployment::Context;
 
 /// A progress event.
 #[derive(Debug)]
 pub enum Progress<'a> {
-    /// The control runs are about to start.
-    Controls,
+    /// The saved results cannot be read, so everything runs.
+    UnusableCache(&'a io::Error),
+    /// The results cannot be saved for a later run.
+    NotSaved(&'a io::Error),
+    /// The control runs are about to start. If there are saved results, this says which are used.
+    Controls(Option<&'a Reuse>),
     /// A control run has failed, which forking may have caused. All of them start again without it.
     FreshControls,
     /// The control runs have finished, and the list of tests has been built.
@@ -34,7 +44,9 @@ pub enum Progress<'a> {
         plan: &'a TestPlan,
         /// The number of tests that this run or shard has to do.
         selected: usize,
-        /// The number of results reused from the run that is being resumed.
+        /// How many of those have a saved result.
+        reused: usize,
+        /// How many of those have a result in the run that is being resumed.
         done: usize,
         /// The duration of the control runs.
         duration: Duration,
@@ -86,66 +98,150 @@ fn run(
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
     let started = now();
-    on_progress(Progress::Controls);
-    let mut on_repeat = || on_progress(Progress::FreshControls);
-    let (context, first) = run_first_controls(environment, request, interrupt, &mut on_repeat)?;
-    let FirstRuns {
-        mut recording,
-        baseline,
-        afterward,
-    } = first;
-    let behavior =
-        baseline.and_then(|baseline| Behavior::new(environment.manifest(), &recording, baseline));
-    let exploration = behavior.map_err(ExploreError::from).and_then(|behavior| {
-        let recorder = Recorder::new(context, behavior, &recording, &afterward);
-        let recorder = add_concurrent_runs(recorder, &mut recording, interrupt)?;
-        let control_time = now() - started;
-        test(
-            &recorder,
-            &mut recording,
-            control_time,
-            done,
+    // A resumed run lacks the recordings of its earlier tests.
+    let may_save = saved::is_allowed(request) && done.is_empty();
+    let mut saved = may_save.then(|| open_saved(environment, request, on_progress)).flatten();
+    let mut earlier = saved.as_mut().and_then(|saved| {
+        let loads = loads(environment.manifest(), request);
+        let loaded = saved.load(&loads.into_iter().map(|load| load.kind).collect());
+        let warn = |error: &_| on_progress(Progress::UnusableCache(error));
+        loaded.inspect_err(warn).ok()?
+    });
+    let (mut recording, prepared) = loop {
+        let reuse = earlier.as_ref().map(|earlier| &earlier.reuse);
+        on_progress(Progress::Controls(reuse));
+        let (context, first) = run_first_controls(
+            environment,
+            request,
+            saved.as_ref().map(|saved| &saved.logs),
+            earlier.as_ref(),
             interrupt,
-            on_progress,
-        )
+            &mut || on_progress(Progress::FreshControls),
+        )?;
+        let (recording, prepared) = prepare(context, first, interrupt);
+        // Kinds share the tests of common code, so a change to one kind can move tests to another.
+        let lacking = prepared.iter().flat_map(|(_, plan)| lacking_kinds(plan, &recording));
+        let lacking: BTreeSet<Kind> = lacking.collect();
+        let Some(earlier) = earlier.as_mut().filter(|_| !lacking.is_empty()) else {
+            break (recording, prepared);
+        };
+        for kind in lacking {
+            let cause = "the plan now has further tests for them".to_owned();
+            earlier.reuse.rerun(&kind, cause);
+        }
+    };
+    let exploration = prepared.and_then(|(recorder, plan)| {
+        let planned = Planned {
+            plan,
+            control_time: now() - started,
+        };
+        test(&recorder, &mut recording, planned, done, interrupt, on_progress)
     });
     // Control runs that allow no test may do so under another `explore.ignore`.
     if matches!(exploration, Ok(_) | Err(ExploreError::Judge(_))) {
         save_recording(&recording)?;
     }
+    if let (Some(saved), Ok(exploration)) = (saved, &exploration) {
+        saved.restore_files(&exploration.outcomes, &request.directory);
+        if !interrupt.is_raised()
+            && let Err(error) = saved.save(&recording, exploration)
+        {
+            on_progress(Progress::NotSaved(&error));
+        }
+    }
     exploration
 }
 
-/// Finds the crash points of the loads with several messages.
-fn add_concurrent_runs(
-    recorder: Recorder,
-    recording: &mut Recording,
-    interrupt: &Interrupt,
-) -> Result<Arc<Recorder>, ExploreError> {
-    let mut recorder = Arc::new(recorder);
-    for load in recorder.behavior.concurrent_loads() {
-        let (runs, judgments): (Vec<_>, Vec<_>) = run_concurrent(&recorder, &load, interrupt)?
-            .into_iter()
-            .unzip();
-        recording
-            .concurrent
-            .extend(runs.into_iter().map(|run| (load.clone(), run)));
-        let only =
-            Arc::get_mut(&mut recorder).expect("both jobs have returned, and dropped their clones");
-        let traces = judgments
-            .into_iter()
-            .map(|judgment| judgment.into_trace(&load));
-        only.behavior
-            .add_concurrent_runs(&load, traces.collect::<Result<_, _>>()?);
+fn open_saved(
+    environment: &Arc<Environment>,
+    request: &Request,
+    on_progress: &mut dyn FnMut(Progress<'_>),
+) -> Option<Saved> {
+    let saved = Saved::open(environment, request);
+    if environment.ignores_cache() {
+        // Without a cache there is nothing to discard.
+        let _ = saved.and_then(Saved::discard);
+        return None;
     }
-    Ok(recorder)
+    let report = |error: &_| on_progress(Progress::NotSaved(error));
+    saved.inspect_err(report).ok()
 }
 
-/// Plans the tests, runs them, and judges the recording.
+/// Plans the tests. The recording is worth saving even if the control runs allow none.
+fn prepare(
+    context: Context,
+    first: FirstRuns,
+    interrupt: &Interrupt,
+) -> (Recording, Result<(Arc<Recorder>, TestPlan), ExploreError>) {
+    let FirstRuns {
+        mut recording,
+        baseline,
+        afterward,
+    } = first;
+    let prepare = || {
+        let mut behavior = Behavior::new(context.manifest(), &recording, baseline?)?;
+        let concurrent = add_concurrent_runs(&mut behavior, &recording)?;
+        let mut recorder = Arc::new(Recorder::new(context, behavior, &recording, &afterward));
+        for load in concurrent {
+            record_concurrent_runs(&mut recorder, &load, &mut recording, interrupt)?;
+        }
+        let file_access = recorder.context.environment.file_access();
+        recording.file_access.extend(file_access);
+        let plan = recorder.behavior.plan(&recording.file_access)?;
+        Ok((recorder, plan))
+    };
+    let prepared = prepare();
+    (recording, prepared)
+}
+
+/// Finds the crash points of a load with several messages.
+fn record_concurrent_runs(
+    recorder: &mut Arc<Recorder>,
+    load: &Load,
+    recording: &mut Recording,
+    interrupt: &Interrupt,
+) -> Result<(), ExploreError> {
+    let (runs, judgments): (Vec<_>, Vec<_>) = run_concurrent(recorder, load, interrupt)?
+        .into_iter()
+        .unzip();
+    recording
+        .concurrent
+        .extend(runs.into_iter().map(|run| (load.clone(), run)));
+    let only = Arc::get_mut(recorder).expect("both jobs have returned, and dropped their clones");
+    let traces = judgments
+        .into_iter()
+        .map(|judgment| judgment.into_trace(load));
+    only.behavior
+        .add_concurrent_runs(load, traces.collect::<Result<_, _>>()?);
+    Ok(())
+}
+
+/// Returns the tests of this shard that `recording` lacks.
+fn unrecorded<'p>(plan: &'p TestPlan, recording: &Recording) -> Vec<&'p TestCase> {
+    let recorded = recording.tests.iter();
+    let recorded: BTreeSet<_> = recorded.map(|recorded| recorded.test.key()).collect();
+    let mut tests = plan.for_shard(recording.request.shard);
+    tests.retain(|test| !recorded.contains(&test.key()));
+    tests
+}
+
+/// Returns the reused kinds that have a test without a saved result.
+fn lacking_kinds(plan: &TestPlan, recording: &Recording) -> Vec<Kind> {
+    let tests = unrecorded(plan, recording).into_iter();
+    let lacking = tests.filter(|test| recording.reuse.covers(&test.load()));
+    lacking.map(|test| test.kind.clone()).collect()
+}
+
+struct Planned {
+    plan: TestPlan,
+    control_time: Duration,
+}
+
+/// Runs the tests that the recording lacks, and judges the recording.
 fn test(
     recorder: &Arc<Recorder>,
     recording: &mut Recording,
-    control_time: Duration,
+    planned: Planned,
     done: &Outcomes,
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
@@ -154,21 +250,27 @@ fn test(
         context, behavior, ..
     } = &**recorder;
     let request = &context.request;
-    let mut plan = behavior.plan(&context.environment.file_access())?;
-    let singles: Vec<TestCase> = plan.for_shard(request.shard).into_iter().cloned().collect();
-    let reused = singles
+    let Planned {
+        mut plan,
+        control_time,
+    } = planned;
+    let singles: Vec<TestCase> = unrecorded(&plan, recording).into_iter().cloned().collect();
+    let loads = behavior.baseline.workloads.keys();
+    let controlled = loads.filter(|load| !behavior.reuse.covers(load)).count();
+    let resumed = singles
         .iter()
         .filter(|test| done.contains_key(&test.key()))
         .count();
     on_progress(Progress::Planned {
         plan: &plan,
-        selected: singles.len(),
-        done: reused,
+        selected: plan.for_shard(request.shard).len(),
+        reused: plan.for_shard(request.shard).len() - singles.len(),
+        done: resumed,
         duration: control_time,
         // A test costs about as much as a control run. There are two of those for each workload, and
         // two without work.
-        estimate: control_time.saturating_mul(count(singles.len() - reused))
-            / count(2 * behavior.baseline.workloads.len() + 2),
+        estimate: control_time.saturating_mul(count(singles.len() - resumed))
+            / count(2 * controlled + 2),
         limit: request.until,
     });
     let (sender, suspicions) = channel();
@@ -185,27 +287,33 @@ fn test(
         suspicions,
         on_progress,
     };
-    run.test_all(&singles)?;
-    run.recording.is_complete = run.recording.tests.len() == singles.len();
+    run.test_all(&singles, &plan)?;
+    run.recording.is_complete = unrecorded(&plan, run.recording).is_empty();
     if let Some(max_pairs) = request.pairs {
         let mut pairs = behavior.pairs_after(&run.outcomes);
         // The count includes the pairs that the limit leaves untested.
         plan.pairs = pairs.len();
         pairs.truncate(max_pairs);
-        run.test_all(&pairs)?;
+        run.test_all(&pairs, &plan)?;
     }
     // Source lines cost another run for each kind, so only those with a finding get them.
     let failing = findings(&plan, &run.outcomes).into_iter();
     let failing = failing.map(|finding| finding.tests[0].kind.clone());
-    run.recording.sources = recorder.find_sources(failing.collect(), interrupt);
-    run.recording.file_access = context.environment.file_access();
+    let failing = failing.filter(|kind| !behavior.reuse.kinds.contains(kind));
+    let sources = recorder.find_sources(failing.collect(), interrupt);
+    let known = &mut run.recording.sources;
+    known.retain(|(kind, _)| sources.iter().all(|(newer, _)| newer != kind));
+    known.extend(sources);
+    let file_access = context.environment.file_access();
+    run.recording.file_access.extend(file_access);
+    let interrupted = interrupt.is_raised() && run.outcomes.len() < run.total;
     let pairs = plan.pairs;
     plan = run.judge_again(interrupt)?;
     // The recording lacks the tests of a run that this one resumes, and so their pairs.
     plan.pairs = pairs;
     run.log.save_plan(&plan)?;
     Ok(Exploration {
-        interrupted: interrupt.is_raised() && run.outcomes.len() < run.total,
+        interrupted,
         effort: Effort {
             tested: run.tested,
             duration: now() - run.started,
@@ -238,7 +346,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     /// Runs `tests` in parallel, and appends their outcomes in the same order.
-    fn test_all(&mut self, tests: &[TestCase]) -> Result<(), ExploreError> {
+    fn test_all(&mut self, tests: &[TestCase], plan: &TestPlan) -> Result<(), ExploreError> {
         let request = &self.recorder.context.request;
         self.total += tests.len();
         let mut outcomes = BTreeMap::new();
@@ -263,9 +371,7 @@ impl Run<'_> {
         }
         // Pairs have an order of their own.
         if tests.iter().all(|test| test.then.is_none()) {
-            selection::order(&mut pending, |test| {
-                self.recorder.behavior.flow_of(test.kind.as_ref())
-            });
+            selection::order(&mut pending, plan);
         }
         let deadline = request.until.map(|until| self.started + until);
         let on_progress = RefCell::new(&mut *self.on_progress);
@@ -328,6 +434,15 @@ impl Run<'_> {
                 }
                 *outcome = last;
             }
+        }
+        for reused in judged.into_values().filter(|outcome| outcome.is_reused) {
+            self.log.append(&reused)?;
+            self.outcomes.push(reused);
+        }
+        if !self.recording.reuse.kinds.is_empty() {
+            let places: BTreeMap<_, _> = plan.tests.iter().map(TestCase::key).zip(0..).collect();
+            self.outcomes
+                .sort_by_cached_key(|outcome| places.get(&outcome.test.key()).copied());
         }
         Ok(plan)
     }

@@ -15,6 +15,7 @@
 //! | `system` | Drives one deployment |
 //! | `source` | Finds the source line of each call |
 //! | `results` | Writes and reads the files of a run |
+//! | `saved` | Keeps results between runs, and decides which are still valid |
 
 #![allow(
     clippy::redundant_closure_for_method_calls,
@@ -27,6 +28,7 @@ mod exploration;
 mod observe;
 mod results;
 mod run;
+mod saved;
 mod source;
 mod system;
 

@@ -4,6 +4,7 @@
  * The data itself is never recorded. The interpreters are found at run time, and only their C
  * interfaces are called, so no code of the application runs here. Those interfaces do allocate.
  */
+#include "interpreter.h"
 #include "stacks.h"
 
 #include <netinet/in.h>
@@ -15,26 +16,9 @@
 #define MAX_FRAMES 256
 #define CO_COROUTINE 0x80
 
-#define SYMBOL(name) ({ static void *found; found ? found : (found = find_symbol(#name)); })
-/* Every argument and result of these interfaces fits in a register. */
-#define CALL(name, ...) invoke(SYMBOL(name), (void *[5]){__VA_ARGS__})
-#define NUMBER(value) ((int)(intptr_t)(value))
-#define WORD(value) ((void *)(intptr_t)(value))
-
 struct line { char *text; int length; };
 
 static char path[PATH_MAX];
-
-static void *find_symbol(const char *name) {
-    void *address = dlsym(RTLD_DEFAULT, name);
-    if (!address) dlerror(); /* The program must not get our error. */
-    return address;
-}
-
-static void *invoke(void *address, void **arguments) {
-    void *(*function)(void *, void *, void *, void *, void *) = address;
-    return function(arguments[0], arguments[1], arguments[2], arguments[3], arguments[4]);
-}
 
 /* Adds a whole item or nothing, and keeps room for the newline. */
 __attribute__((format(printf, 2, 3))) static void add(struct line *line, const char *format, ...) {

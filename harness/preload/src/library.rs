@@ -24,6 +24,7 @@ const STACK_HOOKS: [(&str, &[u8]); 2] = [
 ];
 const NODE_CACHE_HOOK: &[u8] = include_bytes!("../hooks/compile-cache.cjs");
 const RUBY_HOOK: &[u8] = include_bytes!("../hooks/snapshot.rb");
+const RUBY_COVERAGE_HOOK: &[u8] = include_bytes!("../hooks/coverage.rb");
 
 /// Environment variables, by name.
 pub type Variables = BTreeMap<OsString, OsString>;
@@ -66,6 +67,7 @@ impl Library {
             write(&library.stack_hooks().join(file), content, 0o644)?;
         }
         write(&library.directory.join("snapshot.rb"), RUBY_HOOK, 0o644)?;
+        write(&library.ruby_coverage_hook(), RUBY_COVERAGE_HOOK, 0o644)?;
         write(&library.node_cache_hook(), NODE_CACHE_HOOK, 0o644)?;
         create_directory(&library.private_directory(), 0o700)?;
         write(&library.jobs_file(), b"", 0o666)?;
@@ -114,6 +116,20 @@ impl Library {
         cache.or_insert_with(|| self.private_directory().join("node").into());
         let option = format!("--require {}", self.node_cache_hook().display());
         let options = variables.entry("NODE_OPTIONS".into()).or_default();
+        append(options, " ", option.as_ref());
+    }
+
+    fn ruby_coverage_hook(&self) -> PathBuf {
+        self.directory.join("coverage.rb")
+    }
+
+    /// Makes a host process report the source files that it loads, and the functions that it runs. The
+    /// reports go to the supervisor, which must be noting files.
+    pub fn ask_for_coverage(&self, variables: &mut Variables) {
+        self.preload(variables);
+        variables.insert("REHEARSE_COVERAGE".into(), "1".into());
+        let option = format!("-r{}", self.ruby_coverage_hook().display());
+        let options = variables.entry("RUBYOPT".into()).or_default();
         append(options, " ", option.as_ref());
     }
 

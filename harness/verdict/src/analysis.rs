@@ -84,6 +84,32 @@ impl Analysis {
     }
 }
 
+/// Adds the crash points of the [concurrent loads](Behavior::concurrent_loads) whose runs are in
+/// `recording`. Returns the other loads.
+///
+/// # Errors
+/// If such a run has not passed.
+pub fn add_concurrent_runs(
+    behavior: &mut Behavior,
+    recording: &Recording,
+) -> Result<Vec<Load>, JudgeError> {
+    let mut lacking = Vec::new();
+    for load in behavior.concurrent_loads() {
+        let judge = Judge::without_faults(behavior, &load);
+        let runs = recording.concurrent.iter().filter(|(own, _)| *own == load);
+        let judgments: Vec<_> = runs.filter_map(|(_, run)| judge.judge(run).ok()).collect();
+        if judgments.len() < 2 {
+            lacking.push(load);
+            continue;
+        }
+        let traces = judgments
+            .into_iter()
+            .map(|judgment| judgment.into_trace(&load));
+        behavior.add_concurrent_runs(&load, traces.collect::<Result<_, _>>()?);
+    }
+    Ok(lacking)
+}
+
 /// Plans the tests from the control runs of `recording`, and judges each of them.
 ///
 /// `manifest` must describe the recorded system. Only its `explore` section may differ from the one
@@ -102,17 +128,9 @@ pub fn analyze(manifest: &Arc<Manifest>, recording: &Recording) -> Result<Analys
         }
     };
     let mut behavior = Behavior::new(manifest, recording, baseline)?;
-    for load in behavior.concurrent_loads() {
-        let judge = Judge::without_faults(&behavior, &load);
-        let runs = recording.concurrent.iter().filter(|(own, _)| *own == load);
-        let judgments: Vec<_> = runs.filter_map(|(_, run)| judge.judge(run).ok()).collect();
-        if judgments.len() < 2 {
-            return Ok(Analysis::lacking([Missing::Concurrent(load)]));
-        }
-        let traces = judgments
-            .into_iter()
-            .map(|judgment| judgment.into_trace(&load));
-        behavior.add_concurrent_runs(&load, traces.collect::<Result<_, _>>()?);
+    let lacking = add_concurrent_runs(&mut behavior, recording)?;
+    if !lacking.is_empty() {
+        return Ok(Analysis::lacking(lacking.into_iter().map(Missing::Concurrent)));
     }
     let mut plan = behavior.plan(&recording.file_access)?;
     behavior.baseline.apply_further_controls();

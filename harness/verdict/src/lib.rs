@@ -39,7 +39,7 @@ pub mod recording;
 mod report;
 pub mod timing;
 
-pub use analysis::{Analysis, Missing, analyze};
+pub use analysis::{Analysis, Missing, add_concurrent_runs, analyze};
 pub use compare::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
 pub use judge::damage::{DamageKey, Damaged, damage};
 pub use model::coverage::{Coverage, Gap, Obstacle};

@@ -33,7 +33,7 @@ pub(super) struct SystemArguments {
     /// `driver`]
     #[arg(long, value_name = "DRIVER")]
     pub(super) driver: Option<DriverKind>,
-    /// Run the `prepare` commands without reading or writing their cache
+    /// Run the `prepare` commands and all tests, without reading or writing cached results
     #[arg(long)]
     pub(super) no_cache: bool,
 }

@@ -1,4 +1,4 @@
-//! Notes which files a process uses, for the cache of the `prepare` commands. Nothing is refused.
+//! Notes which files a process uses, on which a cached result depends. Nothing is refused.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use nix::libc::{self, c_long};
 
 use super::caller::Caller;
 use super::listener::Request;
-use crate::scope::FileUse;
+use crate::file_log::FileUse;
 
 /// A system call that takes a path.
 pub(super) struct FileCall {

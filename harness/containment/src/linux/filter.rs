@@ -96,7 +96,13 @@ pub(super) fn program(access: Access) -> nix::Result<Vec<sock_filter>> {
 /// Like [`program`], but the supervisor also sees the optional calls that `table` asks for.
 pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock_filter>> {
     let mut rules = rules(access);
-    if table.notes_files {
+    if table.file_log.is_some() {
+        // libc makes these calls for `fstat`, which names no file.
+        let is_open_file = |flags| When::HasBits(flags, libc::AT_EMPTY_PATH);
+        rules.extend([
+            (libc::SYS_newfstatat, is_open_file(3), libc::SECCOMP_RET_ALLOW),
+            (libc::SYS_statx, is_open_file(2), libc::SECCOMP_RET_ALLOW),
+        ]);
         rules.extend(
             FILE_CALLS
                 .iter()

@@ -4,7 +4,7 @@
 //! supervisor either lets the kernel run the call unchanged (`Reply::Continue`), fails it, or makes
 //! the call itself on a copy of the process's socket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::path::Path;
@@ -28,6 +28,7 @@ use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
 use super::writes::{Write, WriteCall};
 use crate::family::Family;
+use crate::file_log::{FileLog, FileLogWriter};
 use crate::hooks::SocketWrite;
 use crate::policy::{Route, Transport};
 use crate::scope::{Event, Routes};
@@ -40,6 +41,9 @@ pub(super) struct Supervisor {
     datagrams: Datagrams,
     inspector: Inspector,
     access: Access,
+    file_log: Option<FileLogWriter>,
+    /// The process of each thread that has used a file.
+    processes: HashMap<i32, i32>,
 }
 
 /// What the threads that wait for a connection need too.
@@ -67,6 +71,8 @@ impl Supervisor {
             inspector,
             access,
             datagrams: Datagrams::new(routes.clone()),
+            file_log: routes.table().file_log.clone().map(FileLogWriter::new),
+            processes: HashMap::new(),
             shared: Arc::new(Shared {
                 listener: listener.into(),
                 routes,
@@ -189,15 +195,23 @@ impl Supervisor {
     }
 
     fn answer_file_call(
-        &self,
+        &mut self,
         file_call: Option<&FileCall>,
         write_call: Option<&WriteCall>,
         request: &Request,
     ) -> Reply {
-        let routes = &self.shared.routes;
-        let table = routes.table();
-        let Ok(caller) = Caller::open(request.thread, &self.inspector) else {
-            routes.record_unknown_file();
+        let caller = Caller::open(request.thread, &self.inspector);
+        let noted = match (&caller, file_call) {
+            (_, None) => Some(()),
+            (Ok(caller), Some(call)) => self.note_file(call, request, caller),
+            (Err(_), Some(_)) => None,
+        };
+        let table = self.shared.routes.table();
+        // A process that was killed in this call has not used the file.
+        if noted.is_none() && self.shared.listener.is_pending(request) {
+            table.file_log.iter().for_each(FileLog::record_gap);
+        }
+        let Ok(caller) = caller else {
             // The kernel confines every other process.
             return if table.ends_at_write {
                 Reply::Fail(Errno::EPERM)
@@ -205,16 +219,21 @@ impl Supervisor {
                 Reply::Continue
             };
         };
-        match file_call
-            .filter(|_| table.notes_files)
-            .map(|call| call.read(request, &caller))
-        {
-            Some(Ok(Some((path, usage)))) => routes.record_file(path, usage),
-            Some(Err(_)) => routes.record_unknown_file(),
-            Some(Ok(None)) | None => {}
-        }
         let read = || write_call?.read(request, &caller, &table.files.as_ref()?.tree());
         read().map_or(Reply::Continue, |write| self.answer_write(&write, request))
+    }
+
+    /// Returns `None` if the call may use a file that is now missing from the log.
+    fn note_file(&mut self, call: &FileCall, request: &Request, caller: &Caller) -> Option<()> {
+        let Some(log) = &mut self.file_log else {
+            return Some(());
+        };
+        if let Some((path, usage)) = call.read(request, caller).ok()? {
+            let process = self.processes.entry(request.thread);
+            let process = process.or_insert_with(|| caller.process().unwrap_or(request.thread));
+            log.note(*process, path, usage);
+        }
+        Some(())
     }
 
     fn answer_write(&self, write: &Write, request: &Request) -> Reply {

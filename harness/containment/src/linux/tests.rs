@@ -289,13 +289,14 @@ fn the_check_notices_another_supervisor() {
 
 #[test]
 fn notes_the_files_that_a_process_uses() {
-    use crate::scope::FileUse::{Appended, Checked, Read, Written};
+    use crate::file_log::FileUse::{Appended, Checked, Read, Written};
 
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().canonicalize().unwrap();
     let scope = Scope::new(Arc::default());
+    let log = crate::FileLog::default();
     let routes = scope.add(Table {
-        notes_files: true,
+        file_log: Some(log.clone()),
         ..Table::new("test")
     });
     let script = format!(
@@ -307,11 +308,9 @@ fn notes_the_files_that_a_process_uses() {
         python(&script);
     });
     process.join().unwrap();
-    let files = scope.files().unwrap();
+    let files = log.notes().unwrap();
     assert_eq!(
-        ["", "seeds", "log", "out"].map(|name| files[&root.join(name)]),
+        ["", "seeds", "log", "out"].map(|name| files[&root.join(name)].usage),
         [Read, Checked, Appended, Written]
     );
-    scope.add(Table::new("unwatched"));
-    assert_eq!(scope.files(), None);
 }

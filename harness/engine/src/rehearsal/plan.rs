@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use rehearsal_containment::FileLog;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::{Manifest, Process};
@@ -61,6 +62,7 @@ pub struct Plan {
     has_stacks: bool,
     snapshots: Option<Arc<Snapshots>>,
     spare_snapshots: Option<Arc<Snapshots>>,
+    file_log: Option<FileLog>,
 }
 
 impl Plan {
@@ -87,6 +89,15 @@ impl Plan {
     /// Lets the second process of each role start from another set's snapshot of the first.
     pub fn set_spare_snapshots(&mut self, snapshots: Arc<Snapshots>) {
         self.spare_snapshots = Some(snapshots);
+    }
+
+    /// Makes the processes note the files that they use, and the functions that they run.
+    pub fn set_file_log(&mut self, log: FileLog) {
+        self.file_log = Some(log);
+    }
+
+    pub(super) fn file_log(&self) -> Option<FileLog> {
+        self.file_log.clone()
     }
 
     pub(super) fn snapshot_choice(&self) -> Option<SnapshotChoice> {

@@ -25,8 +25,9 @@ use rehearsal_checker::history::Conclusion;
 use rehearsal_core::evidence::{AnsweredCall, Moment};
 use rehearsal_core::ids::Incarnation;
 use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_manifest::Manifest;
 use rehearsal_run::scheduler::on_new_thread;
-use rehearsal_verdict::FaultKind;
+use rehearsal_verdict::{FaultKind, Request};
 use rehearsal_verdict::compare::State;
 use rehearsal_verdict::model::kinds::{job_of, kinds};
 use rehearsal_verdict::model::point::Load;
@@ -88,16 +89,15 @@ impl From<RehearsalError> for ControlError {
 }
 
 /// Returns the workloads that the request may need.
-pub(crate) fn loads(context: &Context) -> Vec<Load> {
-    let request = &context.request;
+pub(crate) fn loads(manifest: &Manifest, request: &Request) -> Vec<Load> {
     let counts: BTreeSet<u32> = request
         .fault_kinds
         .iter()
         .map(|fault| request.messages_for(*fault))
         .collect();
     let mut loads = Vec::new();
-    for kind in kinds(context.manifest()) {
-        let job = job_of(context.manifest(), kind.as_ref());
+    for kind in kinds(manifest) {
+        let job = job_of(manifest, kind.as_ref());
         if !request.selects_kind(kind.as_ref(), job.as_ref().map(std::slice::from_ref)) {
             continue;
         }

@@ -21,11 +21,13 @@ use rehearsal_verdict::{JudgeError, Recording, Request};
 use tokio::sync::watch;
 
 use crate::error::ExploreError;
-use crate::observe::control::{loads, run_controls};
+use crate::observe::control::{Controls, loads, run_controls};
 use crate::observe::serial::{run_serial, run_with_stacks};
 use crate::observe::sweepers;
+use crate::saved::Earlier;
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
+use crate::system::file_logs::FileLogs;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
@@ -63,7 +65,10 @@ impl Recorder {
         afterward: &[AnsweredCall],
     ) -> Self {
         let manifest = Arc::clone(context.manifest());
-        let flow = &behavior.flows[0];
+        // `afterward` follows the work of the first kind that has run.
+        let mut flows = behavior.flows.iter();
+        let flow = flows.find(|flow| !behavior.reuse.kinds.contains(&flow.kind));
+        let flow = flow.unwrap_or(&behavior.flows[0]);
         context.housekeeping = Arc::new(sweepers::housekeeping(afterward, flow));
         context.has_no_sweeper =
             context.stride == Stride::Fast && !is_suspected(&manifest, afterward, flow);
@@ -203,15 +208,18 @@ pub(crate) fn new_context(
         has_no_sweeper: false,
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
         refused_connections: Refusals::default(),
+        file_logs: None,
     };
     (context, sender)
 }
 
 /// Runs the first controls. If they fail on forked processes, calls `on_repeat` and runs them again on
-/// fresh ones.
+/// fresh ones. The recording gets the runs of the reused kinds from `earlier`.
 pub(crate) fn run_first_controls(
     environment: &Arc<Environment>,
     request: &Request,
+    file_logs: Option<&FileLogs>,
+    earlier: Option<&Earlier>,
     interrupt: &Interrupt,
     on_repeat: &mut dyn FnMut(),
 ) -> Result<(Context, FirstRuns), ExploreError> {
@@ -223,14 +231,16 @@ pub(crate) fn run_first_controls(
         Err(error) => Some(error.to_string()),
     };
     let (mut context, sender) = new_context(environment, request, request.fork);
-    let mut runs = attempt(&context, sender, interrupt)?;
+    context.file_logs = file_logs.cloned();
+    let mut runs = attempt(&context, sender, earlier.cloned(), interrupt)?;
     let mut discarded = Refusals::default();
     if describe_failure(&runs).is_some() && context.has_forked() {
         on_repeat();
         let may_fork = false;
         let (fresh, sender) = new_context(environment, request, may_fork);
         discarded = std::mem::replace(&mut context, fresh).refused_connections;
-        runs = attempt(&context, sender, interrupt)?;
+        context.file_logs = file_logs.cloned();
+        runs = attempt(&context, sender, earlier.cloned(), interrupt)?;
     }
     let mut refusals = context.refused_connections.fatal(&discarded);
     // The error of a run starts with its own refusals.
@@ -246,19 +256,34 @@ pub(crate) fn run_first_controls(
 fn attempt(
     context: &Context,
     sender: watch::Sender<Arc<Routine>>,
+    earlier: Option<Earlier>,
     interrupt: &Interrupt,
 ) -> Result<Result<FirstRuns, ExploreError>, ExploreError> {
-    let loads = loads(context);
+    let mut loads = loads(context.manifest(), &context.request);
     if loads.is_empty() {
         let names = context.request.job_names.join("`, `");
         let kinds = context.manifest().messages.kinds.keys();
         return Err(JudgeError::unknown_job(names, kinds).into());
     }
+    if let Some(earlier) = &earlier {
+        loads.retain(|load| !earlier.reuse.kinds.contains(&load.kind));
+    }
     let context = context.clone();
     let job = move |slot: &Slot| {
         slot.block_on(async {
-            let controls = run_controls(&context, &sender, &loads).await?;
-            let recording = Recording::new(context.manifest(), &context.request, controls.recorded);
+            let saved = earlier.map(|earlier| (earlier.recording(), earlier));
+            let controls = match &saved {
+                Some((saved, earlier)) if loads.is_empty() && !earlier.is_edited => Controls {
+                    recorded: saved.first.without_loads(),
+                    afterward: Vec::new(),
+                },
+                _ => run_controls(&context, &sender, &loads).await?,
+            };
+            let mut recording =
+                Recording::new(context.manifest(), &context.request, controls.recorded);
+            if let Some((saved, earlier)) = saved {
+                recording.adopt(saved, earlier.reuse);
+            }
             Ok(FirstRuns {
                 baseline: derive_baseline(&context, &recording).await,
                 recording,

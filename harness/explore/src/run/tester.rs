@@ -47,6 +47,7 @@ impl Tested {
             first: attempt,
             confirmation: None,
             duration: Duration::ZERO,
+            is_reused: false,
         };
         Self { recorded, outcome }
     }
@@ -258,6 +259,7 @@ impl Tester {
             first: attempt,
             confirmation: confirmation.into_inner(),
             duration: outcome.duration,
+            is_reused: false,
         };
         Tested { recorded, outcome }
     }

@@ -35,6 +35,7 @@ use rehearsal_verdict::{FaultKind, Request};
 use tokio::sync::{Notify, watch};
 
 use crate::system::clock::{now, sleep, wall_time};
+use crate::system::file_logs::FileLogs;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
@@ -75,6 +76,8 @@ pub(crate) struct Context {
     pub(crate) has_no_sweeper: bool,
     pub(crate) starts: StartLimit,
     pub(crate) refused_connections: Refusals,
+    /// `None` if the results will not be saved.
+    pub(crate) file_logs: Option<FileLogs>,
 }
 
 impl Context {
@@ -116,6 +119,9 @@ impl Context {
         plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant.number()));
         if let Some(sets) = &self.snapshots {
             plan.set_snapshots(Arc::clone(&sets[usize::from(variant.number() % 2)]));
+        }
+        if let Some(logs) = &self.file_logs {
+            plan.set_file_log(logs.of(load));
         }
         if !self.request.real_time {
             plan.enable_clock();

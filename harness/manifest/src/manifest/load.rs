@@ -279,6 +279,7 @@ pub(super) fn read_manifest<'n>(
         lint_errors: Vec::new(),
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(SecretsKeys::ALL.names),
+        text_digest: cx.source.digest(),
         saved: SavedManifest::new(path, cx.written.clone(), cx.preset_files.clone()),
     };
     add_warnings(cx, &table, &mut manifest);

@@ -118,6 +118,8 @@ pub struct Manifest {
     queries: Vec<Query>,
     /// The source text, with secrets masked.
     text: String,
+    /// A digest of the text before masking.
+    text_digest: u64,
     saved: saved::SavedManifest,
 }
 
@@ -141,6 +143,12 @@ impl Manifest {
     /// Returns the form that a recording keeps. Mask its secrets before you write it.
     pub fn saved(&self) -> &saved::SavedManifest {
         &self.saved
+    }
+
+    /// Returns a text that changes with the manifest, its presets and its variables, but not
+    /// with its samples. It has secrets, so keep only a digest of it.
+    pub fn fingerprint(&self) -> String {
+        format!("{:?}", (self.text_digest, self.saved.presets(), &self.env_values))
     }
 
     /// Returns whether one instance of `role` may run several jobs at once.

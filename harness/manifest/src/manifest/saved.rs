@@ -50,6 +50,10 @@ impl SavedManifest {
         }
     }
 
+    pub(super) fn presets(&self) -> &PresetFiles {
+        &self.presets
+    }
+
     /// Adds what a verdict needs of a sample: its job, and where it is submitted.
     pub(super) fn add_sample(&mut self, path: &Path, head: &Sample) {
         let outline = Sample {

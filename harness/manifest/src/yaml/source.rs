@@ -1,5 +1,7 @@
 //! Finds locations in the source text of a manifest, and masks the secrets in that text.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
 use rehearsal_core::secret::{is_secret_name, names_secret_url};
 
 /// A byte range in the file.
@@ -31,6 +33,11 @@ impl<'t> Source<'t> {
             .chain(text.match_indices('\n').map(|(at, _)| at + 1))
             .collect();
         Self { text, line_starts }
+    }
+
+    /// Returns a digest of the whole text, which is stable for one build of the harness.
+    pub(crate) fn digest(&self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(self.text)
     }
 
     /// Returns the text of a span, or an empty string if the span is out of range.

@@ -1,6 +1,7 @@
 //! Everything that the control runs revealed: what to leave out of the comparison, and the state in
 //! which each workload must end.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use rehearsal_core::state::is_file_address;
 use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{Dependency, Manifest, nearest};
+use rehearsal_run::Exit;
 
 use crate::behavior::workload::{Derived, Inputs, Workload, expected};
 use crate::compare::{Expected, FileBookkeeping, Filter, State};
@@ -23,7 +25,7 @@ use crate::model::point::Load;
 use crate::model::trace::GeneratedNames;
 use crate::recording::Recording;
 use crate::recording::control::{
-    Control, ControlId, FaultFree, FirstControls, Purpose, Serial, Unavailable, Variant,
+    Control, ControlId, FaultFree, FirstControls, FurtherControls, Purpose, Serial, Unavailable, Variant,
 };
 
 pub struct Baseline {
@@ -41,69 +43,65 @@ pub struct Baseline {
     pub(crate) jobs: JobCoverage,
     /// The workloads of the race tests. Their controls run when the first test needs them.
     races: BTreeMap<Load, Derived<Workload>>,
-    inputs: Inputs,
+    further: FurtherControls,
 }
 
 impl Baseline {
     /// Derives the filter, and then a workload for each load of the control runs. A sample whose
     /// runs are unusable is skipped. For any other load, that is an error.
     pub fn new(manifest: &Arc<Manifest>, recording: &Recording) -> Result<Self, Unavailable> {
-        let controls = &recording.first;
-        let inputs = Inputs {
-            manifest: Arc::clone(manifest),
-            routine: Arc::clone(&controls.routine),
-            further: recording.further.clone(),
-        };
-        let files = file_bookkeeping(manifest, controls);
-        let mut failed = controls.failed.clone();
-        let Some(first) = controls.fault_free.values().flatten().next() else {
+        let all = || recording.all_first();
+        let mut failed: Vec<_> = all().flat_map(|controls| controls.failed.clone()).collect();
+        let loads: BTreeMap<&Load, &Vec<FaultFree>> =
+            all().flat_map(|controls| &controls.fault_free).collect();
+        let Some(first) = loads.values().copied().flatten().next() else {
             return Err(JudgeError::NoUsableSample(skipped(manifest, &failed)).into());
         };
         check_ignored(manifest, &first.state)?;
         let libraries = libraries(manifest);
-        let calls: Vec<_> = controls
-            .fault_free
-            .values()
-            .flat_map(|runs| runs[0].calls.clone())
-            .collect();
+        let calls: Vec<_> = loads.values().flat_map(|runs| runs[0].calls.clone()).collect();
         let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &calls);
         let ignore = ignored(manifest, &queue_bookkeeping);
-        let filter_for = |worked: &[&State]| {
-            Arc::new(Filter::new(
-                &ignore,
-                files.clone(),
-                &controls.idle,
-                &controls.restarted,
-                worked,
-            ))
-        };
-        let actions = controls
-            .fault_free
-            .iter()
-            .filter(|(load, _)| !load.is_sample());
+        let actions = loads.iter().filter(|(load, _)| !load.is_sample());
         let mut worked: Vec<_> = actions.map(|(_, runs)| &runs[0].state).collect();
         if worked.is_empty() {
             worked.push(&first.state);
         }
-        let filter = filter_for(&worked);
+        let mut newest_filter = None;
         let mut workloads = BTreeMap::new();
         let mut generated_names = GeneratedNames::default();
         let mut missing = Vec::new();
-        for (load, runs) in &controls.fault_free {
-            generated_names.learn([&runs[0].calls, &runs[1].calls], &controls.routine);
-            let filter = if load.is_sample() {
-                filter_for(&[&runs[0].state])
-            } else {
-                Arc::clone(&filter)
+        for (age, controls) in all().enumerate() {
+            let inputs = Inputs {
+                manifest: Arc::clone(manifest),
+                routine: Arc::clone(&controls.routine),
+                timer_calls: Arc::new(controls.timer_calls.clone()),
+                age,
+                further: recording.further.clone(),
             };
-            match checked(&inputs, &filter, load, controls) {
-                Ok(workload) => drop(workloads.insert(load.clone(), workload)),
-                // Asking for all controls at once saves deriving the other workloads again for each.
-                Err(Unavailable::Missing(controls)) => missing.extend(controls),
-                Err(Unavailable::Failed(error)) if load.is_sample() => {
-                    failed.push((load.clone(), error));
+            let files = file_bookkeeping(manifest, controls, loads.values().copied());
+            let filter_for = |worked: &[&State]| {
+                let FirstControls { idle, restarted, .. } = controls;
+                Arc::new(Filter::new(&ignore, files.clone(), idle, restarted, worked))
+            };
+            let shared = LazyCell::new(|| filter_for(&worked));
+            for (load, runs) in &controls.fault_free {
+                newest_filter.get_or_insert_with(|| Arc::clone(&shared));
+                generated_names.learn([&runs[0].calls, &runs[1].calls], &controls.routine);
+                let filter = if load.is_sample() {
+                    filter_for(&[&runs[0].state])
+                } else {
+                    Arc::clone(&shared)
+                };
+                match checked(&inputs, &filter, load, controls) {
+                    Ok(workload) => drop(workloads.insert(load.clone(), workload)),
+                    // Asking for all controls at once saves deriving the other workloads again for each.
+                    Err(Unavailable::Missing(controls)) => missing.extend(controls),
+                    Err(Unavailable::Failed(error)) if load.is_sample() => {
+                        failed.push((load.clone(), error));
+                    }
+                    Err(failed) => return Err(failed),
                 }
-                Err(failed) => return Err(failed),
             }
         }
         if !missing.is_empty() {
@@ -116,12 +114,13 @@ impl Baseline {
             return Err(JudgeError::NoUsableSample(skipped).into());
         }
         check_effects(manifest, &workloads)?;
+        let controls = &recording.first;
         Ok(Self {
-            filter,
+            filter: newest_filter.expect("there is a load"),
             queue_bookkeeping,
             generated_names,
             libraries,
-            has_unawaited_job: !controls.has_recurring_job
+            has_unawaited_job: !all().any(|controls| controls.has_recurring_job)
                 && workloads
                     .values()
                     .any(|workload| workload.runs[0].leaves_delayed),
@@ -130,7 +129,7 @@ impl Baseline {
                 .iter()
                 .map(|call| FlowCall::of(call, manifest))
                 .collect(),
-            inputs,
+            further: recording.further.clone(),
             workloads,
             races: races(manifest),
             jobs: JobCoverage {
@@ -147,22 +146,23 @@ impl Baseline {
             return Ok(&self.workloads[load]);
         };
         let derive = || {
-            let slowest = self
-                .workloads
-                .values()
-                .filter(|workload| {
+            let is_racing = |workload: &&Workload| {
+                [1, 2]
+                    .map(|number| load.kind_of(number))
+                    .contains(&workload.load.kind.as_deref())
+            };
+            let slowest_of = |age: Option<usize>| {
+                let peers = self.workloads.values().filter(|workload| {
                     can_share_rehearsal(workload.load.kind.as_ref(), load.kind.as_ref())
-                })
-                .max_by_key(|workload| workload.pace.longest_pause)
-                .expect("there is a workload");
+                        && age.is_none_or(|age| workload.age() == age)
+                });
+                let slowest = peers.max_by_key(|workload| workload.pace.longest_pause);
+                slowest.expect("there is a workload")
+            };
+            let slowest = slowest_of(None);
             let runs = if let Some(runs) = self.known_race_runs(load) {
                 runs
             } else {
-                let is_racing = |workload: &&Workload| {
-                    [1, 2]
-                        .map(|number| load.kind_of(number))
-                        .contains(&workload.load.kind.as_deref())
-                };
                 let late = self
                     .workloads
                     .values()
@@ -179,9 +179,11 @@ impl Baseline {
                     purpose: Purpose::First,
                 };
                 let runs = runs.into();
-                self.inputs.further.get(Control { id, runs })?
+                self.further.get(Control { id, runs })?
             };
-            Ok(slowest.for_race(load, runs)?)
+            // A race runs again whenever one of its kinds does.
+            let ages = self.workloads.values().filter(is_racing).map(Workload::age);
+            Ok(slowest_of(ages.min()).for_race(load, slowest.pace, runs)?)
         };
         race.get_or_derive(derive)
     }
@@ -189,7 +191,7 @@ impl Baseline {
     /// Applies every recorded control that changes a comparison, whichever test has asked for it. The
     /// outcomes then do not depend on the order in which the tests are judged.
     pub(crate) fn apply_further_controls(&self) {
-        let mut ids = self.inputs.further.ids();
+        let mut ids = self.further.ids();
         // The drift is measured against the refined states.
         ids.sort_by_key(|id| id.purpose != Purpose::Refining);
         for id in ids {
@@ -330,9 +332,13 @@ fn ignored(manifest: &Manifest, queue_bookkeeping: &BTreeSet<String>) -> Vec<Str
     ignore.cloned().chain(prefixed).collect()
 }
 
-fn file_bookkeeping(manifest: &Manifest, controls: &FirstControls) -> FileBookkeeping {
+/// `pairs` has the two fault-free runs of each load.
+fn file_bookkeeping<'a>(
+    manifest: &Manifest,
+    controls: &FirstControls,
+    pairs: impl Iterator<Item = &'a Vec<FaultFree>>,
+) -> FileBookkeeping {
     let without_work: Vec<&State> = controls.idle.iter().chain(&controls.restarted).collect();
-    let pairs = controls.fault_free.values();
     let stable = pairs.flat_map(|runs| &runs[0].state.files() & &runs[1].state.files());
     FileBookkeeping::new(&manifest.explore.compare, &without_work, stable.collect())
 }
@@ -347,7 +353,7 @@ pub fn effects_of(
         manifest,
         &queue_bookkeeping(manifest, &libraries(manifest), &run.calls),
     );
-    let files = file_bookkeeping(manifest, controls);
+    let files = file_bookkeeping(manifest, controls, controls.fault_free.values());
     let filter = Filter::new(
         &ignore,
         files,
@@ -368,6 +374,8 @@ fn skipped(manifest: &Manifest, failed: &[(Load, JudgeError)]) -> Vec<SkippedSam
         name: kind_name(manifest, load),
         job: job_of(manifest, load.kind.as_ref()).cloned(),
         reason: error.describe_for_sample(),
+        is_certain: matches!(error, JudgeError::JobFails { .. } | JudgeError::NoEffect(_))
+            || error.exit() == Exit::Failed,
     });
     samples.collect()
 }

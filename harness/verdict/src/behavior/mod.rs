@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_core::evidence::FileAccess;
-use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::{Manifest, Submit, nearest};
 
 use self::baseline::Baseline;
@@ -23,6 +22,7 @@ use crate::model::kinds::{job_of, kinds, merge_kinds};
 use crate::model::outcome::Outcome;
 use crate::model::point::{Load, TestCase, select};
 use crate::model::request::Request;
+use crate::model::reuse::Reuse;
 use crate::model::routine::Routine;
 use crate::model::trace::{Span, Trace};
 use crate::plan::{
@@ -34,10 +34,10 @@ use crate::recording::Recording;
 pub struct Behavior {
     pub(crate) manifest: Arc<Manifest>,
     pub(crate) request: Request,
-    pub(crate) routine: Arc<Routine>,
-    /// See the same fields of [`FirstControls`](crate::recording::control::FirstControls).
-    timer_calls: BTreeSet<NormalizedCall>,
+    routine: Arc<Routine>,
+    /// See the same field of [`FirstControls`](crate::recording::control::FirstControls).
     periods: BTreeMap<String, Duration>,
+    pub reuse: Reuse,
     pub baseline: Baseline,
     /// The calls of each kind of message that is tested.
     pub flows: Vec<Flow>,
@@ -60,7 +60,7 @@ impl Behavior {
             manifest: Arc::clone(manifest),
             request: request.clone(),
             routine: Arc::clone(&recording.first.routine),
-            timer_calls: recording.first.timer_calls.clone(),
+            reuse: recording.reuse.clone(),
             periods: recording.first.periods.clone(),
             baseline,
             flows: Vec::new(),
@@ -185,6 +185,7 @@ impl Behavior {
             .reduce(combine)
             .expect("there is a kind of message");
         coverage.jobs = self.job_coverage();
+        coverage.reuse.clone_from(&self.reuse);
         coverage.equivalent_kinds.clone_from(&self.equivalent_kinds);
         baseline.record_comparison(manifest, &mut coverage);
         let uncompared = uncompared::find(manifest, flows, &coverage);
@@ -279,7 +280,7 @@ impl Behavior {
     }
 
     fn trace_first_message(&self, workload: &Workload) -> Trace {
-        let routine = &*self.routine;
+        let routine = workload.routine();
         let generated = &self.baseline.generated_names;
         let submit = self
             .manifest
@@ -302,7 +303,7 @@ impl Behavior {
         // The time of day decides which run meets a timer.
         trace
             .irregular
-            .retain(|point| !self.timer_calls.contains(&point.call));
+            .retain(|point| !workload.is_timer_call(&point.call));
         trace
     }
 

@@ -3,9 +3,11 @@
 //! Two control runs give a first answer. Further controls are costly, so each is asked for only when
 //! a test needs it. Its result then applies to all tests.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::Manifest;
 
 use crate::compare::{Comparison, DifferenceKind, Expected, Filter, State};
@@ -29,6 +31,10 @@ const MAX_ORDERS: usize = 6;
 pub(super) struct Inputs {
     pub(super) manifest: Arc<Manifest>,
     pub(super) routine: Arc<Routine>,
+    /// See the same field of [`FirstControls`](crate::recording::control::FirstControls).
+    pub(super) timer_calls: Arc<BTreeSet<NormalizedCall>>,
+    /// The number of explorations in the recording that are newer than that of the runs.
+    pub(super) age: usize,
     pub(super) further: FurtherControls,
 }
 
@@ -116,10 +122,29 @@ impl Workload {
         })
     }
 
-    /// Returns the workload of a race, which has the filter and the pace of this one.
-    pub(super) fn for_race(&self, load: &Load, runs: Vec<FaultFree>) -> Result<Self, JudgeError> {
+    /// Returns the routine of the exploration in which this workload has run.
+    pub(crate) fn routine(&self) -> &Routine {
+        &self.inputs.routine
+    }
+
+    pub(super) fn is_timer_call(&self, call: &NormalizedCall) -> bool {
+        self.inputs.timer_calls.contains(call)
+    }
+
+    /// See [`Inputs::age`].
+    pub(super) fn age(&self) -> usize {
+        self.inputs.age
+    }
+
+    /// Returns the workload of a race, which has the filter and the routine of this one.
+    pub(super) fn for_race(
+        &self,
+        load: &Load,
+        pace: Pace,
+        runs: Vec<FaultFree>,
+    ) -> Result<Self, JudgeError> {
         Ok(Self {
-            pace: self.pace,
+            pace,
             ..Self::new(&self.inputs, &self.filter, load.clone(), runs)?
         })
     }

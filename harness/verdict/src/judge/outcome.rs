@@ -35,6 +35,7 @@ pub(crate) fn of_test(
     };
     Ok(Outcome {
         duration: recorded.duration,
+        is_reused: recorded.is_reused,
         ..outcome
     })
 }
@@ -71,7 +72,7 @@ pub fn of_judgment(
     let mark = result.assessment.mark();
     let has_passed = mark == Mark::Survived;
     let is_missed =
-        mark == Mark::Unreached && !result.is_reached && must_be_reached(test, &behavior.routine);
+        mark == Mark::Unreached && !result.is_reached && must_be_reached(test, behavior.scope().routine);
     let mut notes = result.notes;
     let substitute = attempt.substitute.as_ref();
     notes.extend(substitute.and_then(|point| substitution_note(test, point)));
@@ -86,6 +87,7 @@ pub fn of_judgment(
         notes,
         follow_up: result.follow_up,
         recovery: result.recovery.filter(|_| has_passed),
+        is_reused: false,
         attempts: attempt.number,
         duration: Duration::ZERO,
         history: Some(result.history),

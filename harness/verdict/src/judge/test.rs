@@ -273,7 +273,7 @@ impl<'a> Judge<'a> {
         let followed_up = follow_up.and_then(|standing| standing.settled.circumstances.followed_up);
         let is_tested = |call: &AnsweredCall| followed_up.is_none_or(|at| call.answered < at);
         let calls = &run.calls[..run.calls.partition_point(is_tested)];
-        let routine = &*self.behavior.routine;
+        let routine = self.workload.routine();
         let generated = &self.behavior.baseline.generated_names;
         result.trace = Trace::new(calls, routine, generated, span);
         let mut comparison = standings.decisive().compare().clone();
@@ -491,7 +491,7 @@ impl<'a> Judge<'a> {
             // A write that a process makes at each start is not part of an error path.
             let work = work
                 .iter()
-                .filter(|call| !self.behavior.routine.is_startup_reply(call));
+                .filter(|call| !self.workload.routine().is_startup_reply(call));
             let work: Vec<AnsweredCall> = work.cloned().collect();
             RetryTraces::new(
                 self.flow,
@@ -551,7 +551,7 @@ impl<'a> Judge<'a> {
     /// Returns what the job has done so far, if the fault keeps it from succeeding.
     fn doomed(&self, circumstances: &Circumstances, course: Course<'_>) -> Option<Doomed> {
         let test = self.test.filter(|test| test.fault.dooms_job())?;
-        let is_work = |answered: &&AnsweredCall| !self.behavior.routine.is_idle_reply(answered);
+        let is_work = |answered: &&AnsweredCall| !self.workload.routine().is_idle_reply(answered);
         let work = course.calls.iter().filter(is_work).filter(|answered| {
             let began = answered.call.began;
             began >= course.submitted && circumstances.followed_up.is_none_or(|end| began < end)
@@ -660,7 +660,7 @@ impl<'a> Judge<'a> {
             let is_repeated_poll = !counts_polls
                 && answered.answered >= observed.submitted
                 && answered.conflict.is_none()
-                && self.behavior.routine.is_idle_reply(answered)
+                && self.workload.routine().is_idle_reply(answered)
                 && (answered.kind == ReplyKind::Empty || !is_in_flow())
                 && !seen.insert((
                     call.incarnation.clone(),
@@ -799,7 +799,7 @@ impl<'a> Judge<'a> {
             .clone()
             .rfind(|answered| point.call.covers(&answered.call.normalized));
         let target = target.filter(|target| !target.is_awaited)?;
-        let routine = &self.behavior.routine;
+        let routine = self.workload.routine();
         let later = own.find(|answered| {
             answered.call.id > target.call.id && answered.is_durable && routine.is_work(answered)
         })?;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::effects::Effects;
 use crate::model::fault_kind::FaultKind;
 use crate::model::jobs::JobCoverage;
+use crate::model::reuse::Reuse;
 
 /// What an exploration compared and what it left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +48,9 @@ pub struct Coverage {
     pub gaps: Vec<Gap>,
     /// The job types that ran, and those that did not.
     pub jobs: JobCoverage,
+    /// The results that come from earlier runs.
+    #[serde(default)]
+    pub reuse: Reuse,
 }
 
 /// A process or a requested fault that an exploration could not test.
@@ -321,6 +325,7 @@ impl Coverage {
                 .map(|line| ("never ran", line)),
         );
         facts.retain(|(_, text)| !text.is_empty());
+        facts.extend(self.reuse.facts(in_full));
         facts.extend(self.gaps.iter().map(|gap| (gap.label(), gap.to_string())));
         facts
     }

@@ -26,6 +26,8 @@ pub struct SkippedSample {
     pub name: String,
     pub job: Option<String>,
     pub reason: String,
+    /// Whether the job has failed or done nothing, which is no matter of chance or of the machine's load.
+    pub is_certain: bool,
 }
 
 impl JobCoverage {
@@ -98,6 +100,7 @@ mod tests {
             name: format!("{job}#1"),
             job: Some(job.to_owned()),
             reason: "fails".to_owned(),
+            is_certain: true,
         };
         JobCoverage {
             registered: ["ship", "refund", "mail"].map(str::to_owned).into(),

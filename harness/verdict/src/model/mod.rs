@@ -14,5 +14,6 @@ pub mod outcome;
 pub(crate) mod pairs;
 pub mod point;
 pub mod request;
+pub mod reuse;
 pub mod routine;
 pub mod trace;

@@ -38,6 +38,9 @@ pub struct Outcome {
     /// The time from the fault to the end of the work, in the system's own time, if the test survived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Duration>,
+    /// Whether the test ran in an earlier exploration, and nothing that it depends on has changed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reused: bool,
     /// The number of times that the test ran. A test is retried if its fault is not triggered.
     pub attempts: u32,
     /// The duration of all attempts.
@@ -269,6 +272,7 @@ impl Outcome {
             second_chance: None,
             is_untouched: false,
             recovery: None,
+            is_reused: false,
             attempts: 1,
             duration: Duration::ZERO,
             history: None,

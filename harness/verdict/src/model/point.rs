@@ -244,7 +244,7 @@ impl TestCase {
         )
     }
 
-    pub(crate) fn load(&self) -> Load {
+    pub fn load(&self) -> Load {
         Load {
             kind: self.kind.clone(),
             messages: self.messages,

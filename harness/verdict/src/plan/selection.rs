@@ -198,23 +198,27 @@ fn is_library(flow: &Flow, call: &FlowCall) -> bool {
     }
 }
 
-/// Puts the likeliest tests first, and lets the kinds of message take turns, so that each gets its
-/// share of a run that ends early. Each test comes with its index in the plan.
-pub fn order<'f>(tests: &mut Vec<(usize, TestCase)>, flow_of: impl Fn(&TestCase) -> &'f Flow) {
+/// Orders tests for breadth, so that a run that ends early has seen something of everything. Each job gets
+/// its likeliest test of each fault before any gets a second, and jobs that have changed come first. Each
+/// test comes with its index in `plan`.
+pub fn order(tests: &mut Vec<(usize, TestCase)>, plan: &TestPlan) {
     tests.sort_by_cached_key(|(_, test)| {
-        let flow = flow_of(test);
+        let flow = plan.flow_of(test);
         let target = flow.target(test);
         let is_unlikely = target.is_none_or(|call| !has_effect(call) || is_library(flow, call));
         // A client repeats a request that has failed, which repairs much of what a fault does to it.
         let is_request = target.is_some_and(|call| flow.servers.contains(&call.process));
         (is_unlikely, priority(test, flow), is_request)
     });
-    let mut turns: BTreeMap<Option<String>, usize> = BTreeMap::new();
-    let mut rounds: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+    let changed = &plan.coverage.reuse.changed;
+    let mut turns: BTreeMap<(String, FaultKind), usize> = BTreeMap::new();
+    let mut rounds: BTreeMap<(bool, usize), Vec<_>> = BTreeMap::new();
     for (index, test) in tests.drain(..) {
-        let turn = turns.entry(test.kind.clone()).or_default();
+        let job = plan.flow_of(&test).job_at(&test);
+        let turn = turns.entry((job, test.fault)).or_default();
         *turn += 1;
-        rounds.entry(*turn).or_default().push((index, test));
+        let round = rounds.entry((!changed.contains(&test.kind), *turn));
+        round.or_default().push((index, test));
     }
     tests.extend(rounds.into_values().flatten());
 }
@@ -332,15 +336,28 @@ mod tests {
 
     #[test]
     fn the_kinds_take_turns_and_start_with_their_own_writes() {
-        let plan = plan(
+        let mut plan = plan(
             FaultKind::Kill,
             "receive, update a, update b",
             &["pay", "ship"],
         );
+        assert_eq!(ordered(&plan), [1, 4, 2, 5, 0, 3]);
+        plan.coverage.reuse.changed = [Some("ship".to_owned())].into();
+        assert_eq!(ordered(&plan), [4, 5, 3, 1, 2, 0]);
+    }
+
+    #[test]
+    fn each_fault_gets_a_test_before_any_gets_a_second() {
+        let [mut races, kills] = [FaultKind::Race, FaultKind::Kill]
+            .map(|fault| plan(fault, "update a, update b", &["pay"]));
+        races.tests.extend(kills.tests);
+        assert_eq!(ordered(&races), [0, 2, 1, 3]);
+    }
+
+    fn ordered(plan: &TestPlan) -> Vec<usize> {
         let mut tests = plan.tests.iter().cloned().enumerate().collect();
-        order(&mut tests, |test| plan.flow_of(test));
-        let indexes: Vec<usize> = tests.iter().map(|(index, _)| *index).collect();
-        assert_eq!(indexes, [1, 4, 2, 5, 0, 3]);
+        order(&mut tests, plan);
+        tests.iter().map(|(index, _)| *index).collect()
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::model::error::JudgeError;
 use crate::model::health::{StackTrace, Symptoms};
 use crate::model::pairs;
 use crate::model::point::Load;
+use crate::model::reuse::Kind;
 use crate::model::routine::Routine;
 use crate::timing::activity::longest_pause;
 use crate::timing::finish::Pace;
@@ -23,7 +24,7 @@ use crate::timing::horizon::Age;
 use crate::timing::late::LateWork;
 
 /// What the control runs before the first test have shown.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct FirstControls {
     pub routine: Arc<Routine>,
     /// States of systems that had no work.
@@ -48,6 +49,25 @@ pub struct FirstControls {
     /// The calls that a system has made in the minutes after its work, which come from its timers.
     #[serde(default)]
     pub timer_calls: BTreeSet<NormalizedCall>,
+}
+
+impl FirstControls {
+    /// Returns what the runs without work have shown.
+    #[must_use]
+    pub fn without_loads(&self) -> Self {
+        Self {
+            fault_free: BTreeMap::new(),
+            failed: Vec::new(),
+            ..self.clone()
+        }
+    }
+
+    /// Keeps only the runs of `kinds`, and returns whether there are any.
+    pub(super) fn retain(&mut self, kinds: &BTreeSet<Kind>) -> bool {
+        self.fault_free.retain(|load, _| kinds.contains(&load.kind));
+        self.failed.retain(|(load, _)| kinds.contains(&load.kind));
+        !self.fault_free.is_empty() || !self.failed.is_empty()
+    }
 }
 
 /// The result of one fault-free run.
@@ -303,6 +323,16 @@ impl FurtherControls {
     pub fn insert(&self, id: ControlId, result: Result<Vec<FaultFree>, JudgeError>) {
         let mut results = self.0.write().unwrap_or_else(PoisonError::into_inner);
         results.insert(id, result);
+    }
+
+    /// Takes the results of `other` for the loads that `is_kept`.
+    pub(super) fn adopt(&self, other: &Self, is_kept: impl Fn(&Load) -> bool) {
+        let mut results = other.0.write().unwrap_or_else(PoisonError::into_inner);
+        for (id, result) in std::mem::take(&mut *results) {
+            if is_kept(&id.load) {
+                self.insert(id, result);
+            }
+        }
     }
 
     pub(crate) fn ids(&self) -> Vec<ControlId> {

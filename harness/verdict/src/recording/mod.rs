@@ -6,7 +6,7 @@
 pub mod control;
 pub mod test;
 
-use rehearsal_core::evidence::{FileAccess, interned};
+use rehearsal_core::evidence::{FileAccess, interned, is_default};
 use rehearsal_manifest::{Manifest, SavedManifest};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,7 @@ use self::test::{RecordedTest, TestRun};
 use crate::model::flow::SourcedCall;
 use crate::model::point::{Load, TestCase};
 use crate::model::request::Request;
+use crate::model::reuse::Reuse;
 
 /// The name of the file in a run's directory. It has the JSON of a [`Recording`], compressed with gzip.
 pub const FILE: &str = "recording.json.gz";
@@ -28,6 +29,12 @@ pub struct Recording {
     pub manifest: SavedManifest,
     pub request: Request,
     pub first: FirstControls,
+    /// The first controls of the [reused](Self::reuse) kinds, with the newest exploration first. Runs are
+    /// compared only with the idle system of their own exploration.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<FirstControls>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reuse: Reuse,
     pub further: FurtherControls,
     /// The fault-free runs in which several messages were submitted at once. Each load has two.
     pub concurrent: Vec<(Load, TestRun)>,
@@ -57,6 +64,8 @@ impl Recording {
             manifest: manifest.saved().clone(),
             request: request.clone(),
             first,
+            earlier: Vec::new(),
+            reuse: Reuse::default(),
             further: FurtherControls::default(),
             concurrent: Vec::new(),
             tests: Vec::new(),
@@ -64,6 +73,44 @@ impl Recording {
             file_access: FileAccess::default(),
             is_complete: false,
         }
+    }
+
+    /// Takes from the `saved` recording all runs of the kinds that `reuse` lists.
+    pub fn adopt(&mut self, saved: Self, reuse: Reuse) {
+        let kinds = &reuse.kinds;
+        let is_kept = |load: &Load| reuse.covers(load);
+        self.earlier = std::iter::once(saved.first).chain(saved.earlier).collect();
+        self.earlier.retain_mut(|controls| controls.retain(kinds));
+        self.further.adopt(&saved.further, is_kept);
+        let concurrent = saved.concurrent.into_iter();
+        self.concurrent
+            .extend(concurrent.filter(|(load, _)| is_kept(load)));
+        for mut recorded in saved.tests {
+            if is_kept(&recorded.test.load()) {
+                recorded.is_reused = true;
+                self.tests.push(recorded);
+            }
+        }
+        let sources = saved.sources.into_iter();
+        self.sources
+            .extend(sources.filter(|(kind, _)| kinds.contains(kind)));
+        if reuse.reruns.is_empty() {
+            self.file_access.extend(saved.file_access);
+        } else {
+            // A kind that runs again may no longer make its refused write.
+            let controls = self.earlier.iter().flat_map(|one| one.fault_free.values());
+            let tests = self.tests.iter().flat_map(|recorded| &recorded.first.run);
+            let controls = controls.flatten().map(|run| &run.file_access);
+            for access in controls.chain(tests.map(|run| &run.file_access)) {
+                self.file_access.extend(access.clone());
+            }
+        }
+        self.reuse = reuse;
+    }
+
+    /// Returns the first controls of this exploration, and then those of each earlier one.
+    pub(crate) fn all_first(&self) -> impl Iterator<Item = &FirstControls> + Clone {
+        std::iter::once(&self.first).chain(&self.earlier)
     }
 
     /// Records that the deployments of `test` can give no more time. Returns whether that is new.

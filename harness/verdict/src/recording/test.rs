@@ -27,6 +27,9 @@ pub struct RecordedTest {
     pub confirmation: Option<Attempt>,
     /// The real time that all attempts took.
     pub duration: Duration,
+    /// Whether it comes from the recording of an earlier exploration.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_reused: bool,
 }
 
 /// The last of a series of attempts. The earlier ones missed their fault.

@@ -636,7 +636,9 @@ impl<'a> Summary<'a> {
             .collect();
         let pairs = self.outcomes.len() - self.singles().count();
         let tests = plural(self.plan.tests.len() + pairs, "test");
-        format!("{tests}: {}", counts.join(", "))
+        let reused = self.outcomes.iter().filter(|one| one.is_reused).count();
+        let reused = (reused > 0).then(|| format!(", {reused} of them reused"));
+        format!("{tests}{}: {}", reused.unwrap_or_default(), counts.join(", "))
     }
 
     /// Summarizes the results, the coverage and the speed. `tested` tests ran in `duration`.

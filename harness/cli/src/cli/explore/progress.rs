@@ -13,6 +13,7 @@ use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_run::Exit;
 use rehearsal_verdict::gate::AcceptedFindings;
+use rehearsal_verdict::model::reuse::Reuse;
 use rehearsal_verdict::{DamageKey, Outcome, Rerun, TestPlan, findings};
 
 use crate::cli::Console;
@@ -64,27 +65,34 @@ impl<'a> ProgressPrinter<'a> {
 
     pub(super) fn print(&mut self, progress: &Progress<'_>, console: &mut Console) {
         let text = match *progress {
-            Progress::Controls => {
-                let text = "running the system without faults";
-                match &self.bar {
-                    Some(bar) => return bar.set_message(text),
-                    None => format!("{text}\n"),
-                }
+            Progress::UnusableCache(error) => {
+                printable(&format!("warning: ignoring the saved results in {error}\n"))
             }
+            Progress::NotSaved(error) => {
+                printable(&format!("the results are not saved for later runs: {error}\n"))
+            }
+            Progress::Controls(reuse) => self.describe_controls(reuse),
             Progress::FreshControls => {
                 "a control run failed, so all of them run again without forking\n".to_owned()
             }
             Progress::Planned {
                 plan,
                 selected,
+                reused,
                 done,
                 duration,
                 estimate,
                 limit,
             } => {
                 self.plan = plan.clone();
-                self.update_bar(done, selected, String::new());
-                let text = describe_plan(plan, selected, done, duration);
+                if reused == selected && reused > 0 {
+                    return;
+                }
+                self.update_bar(done, selected - reused, String::new());
+                let mut text = describe_plan(plan, selected, done, duration);
+                if reused > 0 {
+                    let _ = write!(text, ", {} of them to run", selected - reused);
+                }
                 format!("{text}, {}\n", describe_estimate(estimate, limit))
             }
             Progress::Suspected(_) if self.sql == SqlDetail::Short => return,
@@ -104,6 +112,19 @@ impl<'a> ProgressPrinter<'a> {
             Some(bar) => bar.suspend(|| console.print_styled(&text)),
             None => console.print_styled(&text),
         }
+    }
+
+    fn describe_controls(&self, reuse: Option<&Reuse>) -> String {
+        let facts = reuse.into_iter().flat_map(|reuse| reuse.facts(self.sql == SqlDetail::Full));
+        let lines: Vec<_> = facts.map(|(label, text)| format!("{label}: {text}\n")).collect();
+        let mut text = printable(&lines.concat());
+        let status = "running the system without faults";
+        match &self.bar {
+            _ if reuse.is_some_and(|reuse| reuse.reruns.is_empty()) => {}
+            Some(bar) => bar.set_message(status),
+            None => _ = writeln!(text, "{status}"),
+        }
+        text
     }
 
     /// Returns a line about a difference that a running test has seen but not confirmed yet. The

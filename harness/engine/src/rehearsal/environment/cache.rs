@@ -4,34 +4,33 @@
 //! It also has the files that the commands have written.
 //! The entry's name is a digest of everything that the commands are known to depend on before they
 //! run. It is valid only while the files that they then used stay the same.
-//!
-//! An entry is written under a temporary name and then renamed. Runs hold a shared lock while they
-//! read or write entries, and eviction needs the exclusive lock.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use rehearsal_containment::{FileUse, View};
+use rehearsal_containment::{FileLog, View};
 use rehearsal_core::ids::RunId;
-use rehearsal_core::private_dir::{PrivateDir, remove_tree};
+use rehearsal_core::private_dir::remove_tree;
 use rehearsal_core::state::digest;
 use rehearsal_core::text::hex;
+use rehearsal_inputs::{CacheDirectory, Checkout, Freshness, Inputs, is_ignored};
 use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Registry, Variables, is_allowed};
+use rehearsal_process::{Registry, Variables, cache_directory, is_allowed};
 use sha2::{Digest as _, Sha256};
 
 use super::command::display_command;
-use super::used_files::{UsedFiles, is_ignored};
 use super::written_files::{self, WrittenFiles};
 
 const MAX_ENTRIES: usize = 8;
-/// Limits how old the timestamps in seeded rows can become.
-const MAX_AGE: Duration = Duration::from_hours(7 * 24);
 
-const LOCK: &str = "lock";
+/// The subdirectories of the user's cache, for prepared databases and for the results of explorations.
+const PREPARED: &str = "prepared";
+pub(super) const RESULTS: &str = "results";
+pub(super) const NO_DIRECTORY: &str = "neither XDG_CACHE_HOME nor HOME is set";
 const DATA: &str = "data";
 /// The directory in an entry that has the written files.
 const FILES: &str = "files";
@@ -42,10 +41,18 @@ const RECORD: &str = "record";
 /// The cache entry for one manifest's `prepare` commands. The entry may not exist yet.
 pub(super) struct Cache {
     entry: PathBuf,
-    inputs: Inputs,
+    inputs: Declared,
     inputs_digest: String,
-    lock: File,
+    directory: CacheDirectory,
     opened: SystemTime,
+}
+
+/// An entry that is valid.
+pub(super) struct Found {
+    pub(super) data: PathBuf,
+    /// The ID of the run that wrote the entry.
+    pub(super) run: String,
+    pub(super) used: Inputs,
 }
 
 impl Cache {
@@ -59,55 +66,51 @@ impl Cache {
         registry: &Registry,
         format: &str,
     ) -> Result<Self, String> {
-        let inputs = Inputs::new(manifest)?;
+        let inputs = Declared::new(manifest)?;
         let variables = registry.environment();
-        let directory = directory(variables).ok_or("neither XDG_CACHE_HOME nor HOME is set")?;
-        PrivateDir::create(&directory).map_err(|error| error.to_string())?;
+        let directory = cache_directory(variables).ok_or(NO_DIRECTORY)?;
         let open = || {
             let inputs_digest = inputs.digest()?;
-            let inherited = variables.iter();
-            let inherited = inherited.filter(|(name, _)| is_allowed(name) && *name != "TERM");
             let commands = manifest.build.iter().chain(&manifest.prepare);
             let commands = commands.map(describe);
             let key = (
                 (env!("CARGO_PKG_VERSION"), format, &inputs.root),
-                inherited.collect::<Vec<_>>(),
+                inherited(variables).collect::<Vec<_>>(),
                 commands.collect::<Vec<_>>(),
                 &inputs_digest,
             );
             let name = hex(&Sha256::digest(format!("{key:?}")));
-            let lock = File::create(directory.join(LOCK))?;
-            // Evict first, because this run's own shared lock would prevent it.
-            remove_entries(&directory, MAX_ENTRIES)?;
-            lock.lock_shared()?;
-            io::Result::Ok((directory.join(name), inputs_digest, lock))
+            let directory = CacheDirectory::open(directory.join(PREPARED), MAX_ENTRIES)?;
+            io::Result::Ok((directory.entry(&name), inputs_digest, directory))
         };
-        let (entry, inputs_digest, lock) = open().map_err(|error| error.to_string())?;
+        let (entry, inputs_digest, directory) = open().map_err(|error| error.to_string())?;
         Ok(Self {
             entry,
             inputs,
             inputs_digest,
-            lock,
+            directory,
             opened: SystemTime::now(),
         })
     }
 
-    /// Returns the entry's data directory and the ID of the run that wrote it. Returns `None` if
-    /// there is no entry, and an error if the entry is expired, outdated or damaged.
-    pub(super) fn find(&self) -> io::Result<Option<(PathBuf, String)>> {
+    /// Returns `None` if there is no entry, and an error if the entry is expired, outdated or damaged.
+    pub(super) fn find(&self) -> io::Result<Option<Found>> {
         if !self.entry.exists() {
             return Ok(None);
         }
-        if age(&self.entry) > MAX_AGE {
+        if !self.directory.entries()?.contains(&self.entry) {
             return Err(io::Error::other("it has expired"));
         }
-        let used: UsedFiles = serde_json::from_slice(&fs::read(self.entry.join(USED_FILES))?)?;
-        used.check()?;
+        let used: Inputs = serde_json::from_slice(&fs::read(self.entry.join(USED_FILES))?)?;
+        if let Freshness::Stale(change) = used.compare(&mut Checkout::new(&self.inputs.root)?) {
+            return Err(io::Error::other(change.to_string()));
+        }
         let data = self.entry.join(DATA);
         let record = fs::read_to_string(self.entry.join(RECORD))?;
         match record.split_once(' ') {
             Some((run, expected)) if expected == entry_digest(&self.entry)? => {
-                Ok(Some((data, run.to_owned())))
+                let run = run.to_owned();
+                Ok(Some(Found { data, run, used }))
             }
             _ => Err(io::Error::other("its files are damaged")),
         }
@@ -130,16 +133,18 @@ impl Cache {
         self,
         data: &Path,
         view: Option<&View>,
-        files: Option<BTreeMap<PathBuf, FileUse>>,
+        log: &FileLog,
         run: &RunId,
     ) -> io::Result<()> {
-        let mut files = files.ok_or_else(|| {
+        let mut files = log.notes().ok_or_else(|| {
             io::Error::other("the harness cannot see which files the commands read")
         })?;
         let written = view
             .map(|view| WrittenFiles::new(view, &mut files))
             .transpose()?;
-        let used = UsedFiles::new(files, &self.inputs.root, run.as_str(), self.opened)?;
+        let mut checkout = Checkout::new(&self.inputs.root)?;
+        let used = Inputs::new(&files, run.as_str(), &mut checkout);
+        used.check_unchanged_since(self.opened, &checkout)?;
         // The entry's name was computed before the commands ran, and must still describe their
         // inputs.
         if self.inputs.digest()? != self.inputs_digest {
@@ -163,53 +168,25 @@ impl Cache {
                 return Err(error);
             }
         }
-        // Eviction does nothing while any shared lock is held, including this one.
-        self.lock.unlock()?;
-        let directory = self.entry.parent().expect("an entry is in the cache");
-        remove_entries(directory, MAX_ENTRIES).map(drop)
+        self.directory.close()
     }
 }
 
-/// Removes all cached databases, unless a run is using the cache. Returns the removed paths.
+/// Removes all cached databases and results, unless a run is using them. Returns the removed paths.
 pub fn clean_cache(variables: &Variables) -> io::Result<Vec<PathBuf>> {
-    let opened = directory(variables).map(|path| PrivateDir::open(&path));
-    match opened.transpose().map_err(io::Error::other)?.flatten() {
-        Some(directory) => remove_entries(directory.path(), 0),
-        None => Ok(Vec::new()),
-    }
-}
-
-fn directory(variables: &Variables) -> Option<PathBuf> {
-    Some(rehearsal_process::cache_directory(variables)?.join("prepared"))
-}
-
-/// Removes unfinished and expired entries, and all but the `keep` newest. Does nothing while a run
-/// is using the cache.
-fn remove_entries(directory: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
-    let lock = File::create(directory.join(LOCK))?;
-    if lock.try_lock().is_err() {
-        return Ok(Vec::new());
-    }
-    let mut entries = children(directory)?;
-    entries.retain(|path| path.is_dir());
-    entries.sort_by_cached_key(|path| age(path));
-    let mut kept = 0;
     let mut removed = Vec::new();
-    for path in entries {
-        // An extension marks an unfinished entry. Its writer is gone, since no run holds the lock.
-        if kept < keep && path.extension().is_none() && age(&path) <= MAX_AGE {
-            kept += 1;
-        } else {
-            remove_tree(&path)?;
-            removed.push(path);
+    if let Some(directory) = cache_directory(variables) {
+        for name in [PREPARED, RESULTS] {
+            removed.extend(CacheDirectory::clear(&directory.join(name))?);
         }
     }
     Ok(removed)
 }
 
-fn age(entry: &Path) -> Duration {
-    let written = fs::metadata(entry).and_then(|metadata| metadata.modified());
-    written.map_or(Duration::MAX, |time| time.elapsed().unwrap_or_default())
+/// Returns the variables that the processes inherit, and that can change a result.
+pub(super) fn inherited(variables: &Variables) -> impl Iterator<Item = (&OsString, &OsString)> {
+    let variables = variables.iter();
+    variables.filter(|(name, _)| is_allowed(name) && *name != "TERM" && *name != "TMPDIR")
 }
 
 /// Renders a command with the names of its placeholders, whose values differ in every run.
@@ -218,15 +195,15 @@ fn describe(command: &Command) -> String {
     format!("{rendered:?} {:?}", command.image)
 }
 
-/// The files that the `prepare` commands read.
-struct Inputs {
+/// The files that the manifest names as inputs of the `prepare` commands.
+struct Declared {
     root: PathBuf,
     patterns: Vec<String>,
     /// The words of the commands. A word that names a file, such as a script, is an input too.
     words: Vec<String>,
 }
 
-impl Inputs {
+impl Declared {
     fn new(manifest: &Manifest) -> Result<Self, String> {
         let root = Path::new(".").join(&manifest.root).canonicalize();
         let root = root.map_err(|error| error.to_string())?;
@@ -361,7 +338,7 @@ mod tests {
     fn digest_changes_with_every_input() {
         for pattern in ["sql", "sql/**", "**/*.sql"] {
             let root = tempfile::tempdir().unwrap();
-            let inputs = Inputs {
+            let inputs = Declared {
                 root: root.path().to_owned(),
                 patterns: vec![pattern.to_owned()],
                 words: vec!["python3".to_owned(), "seed.py".to_owned()],
@@ -385,26 +362,5 @@ mod tests {
             digests.push(inputs.digest().unwrap());
             assert_eq!(BTreeSet::from_iter(digests).len(), 5, "{pattern}");
         }
-    }
-
-    #[test]
-    fn evicts_old_and_unfinished_entries_unless_in_use() {
-        let root = tempfile::tempdir().unwrap();
-        for (name, days) in [("new.run", 0), ("a", 1), ("b", 2), ("expired", 8)] {
-            let path = root.path().join(name);
-            fs::create_dir(&path).unwrap();
-            let written = SystemTime::now() - Duration::from_hours(24 * days);
-            File::open(path).unwrap().set_modified(written).unwrap();
-        }
-        let remove = |keep| remove_entries(root.path(), keep).unwrap();
-        let lock = File::create(root.path().join(LOCK)).unwrap();
-        lock.lock_shared().unwrap();
-        assert!(remove(0).is_empty());
-        lock.unlock().unwrap();
-        assert_eq!(
-            remove(8),
-            ["new.run", "expired"].map(|name| root.path().join(name))
-        );
-        assert_eq!(remove(1), [root.path().join("b")]);
     }
 }

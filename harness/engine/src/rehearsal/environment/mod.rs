@@ -10,7 +10,6 @@ mod cache;
 mod command;
 mod error;
 mod prepare;
-mod used_files;
 mod written_files;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +17,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::SystemTime;
 
 use futures::future::BoxFuture;
 
-use self::cache::Cache;
+use self::cache::{Cache, Found};
 pub use self::cache::clean_cache;
 use self::command::{Invocation, display_command, toolchain_variables};
 pub use self::error::EnvironmentError;
@@ -38,7 +38,7 @@ use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
 use rehearsal_clock::{Clock, Library, Obstacle, Time};
-use rehearsal_containment::Layers;
+use rehearsal_containment::{FileLog, Layers};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::evidence::FileAccess;
 use rehearsal_core::ids::DependencyName;
@@ -46,6 +46,7 @@ use rehearsal_core::ids::{RunId, StageName};
 use rehearsal_core::private_dir::{PrivateDir, create_output_dir};
 use rehearsal_core::redact::redactor;
 use rehearsal_core::state::SCRATCH;
+use rehearsal_inputs::{Checkout, Inputs};
 use rehearsal_manifest::StageTrigger;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
@@ -80,7 +81,7 @@ pub struct EnvironmentOptions {
     pub driver: Option<DriverKind>,
     /// Whether to skip the `build` commands because the system is already built.
     pub built: bool,
-    /// Whether to run the `prepare` commands without reading or writing their cache.
+    /// Whether to do without the cached result of the `prepare` commands, and without saved results.
     pub no_cache: bool,
 }
 
@@ -100,6 +101,16 @@ pub struct Environment {
     reached: Mutex<BTreeSet<StageName>>,
     /// Warnings about omitted settings that were inferred from traffic.
     inferred: Mutex<BTreeSet<String>>,
+    no_cache: bool,
+    has_containers: bool,
+    prepared_from: PreparedFrom,
+}
+
+/// What is known about the files that the `prepare` commands have used.
+enum PreparedFrom {
+    Cache(Inputs),
+    /// The commands began at this time.
+    Commands(FileLog, SystemTime),
 }
 
 impl Environment {
@@ -212,8 +223,11 @@ impl Environment {
             submitted: AtomicBool::new(false),
             reached: Mutex::default(),
             inferred: Mutex::default(),
+            no_cache: options.no_cache,
+            has_containers: kind.needs_engine,
+            prepared_from: PreparedFrom::Cache(Inputs::default()),
         };
-        if let Err(error) = environment.initialize(options.no_cache, &report).await {
+        if let Err(error) = environment.initialize(&report).await {
             environment.close().await;
             return Err(error);
         }
@@ -224,14 +238,13 @@ impl Environment {
     /// the `prepare` commands, and caches the result.
     async fn initialize(
         &mut self,
-        no_cache: bool,
         report: &ProgressFn,
     ) -> Result<(), EnvironmentError> {
         if self.manifest.prepare.is_empty() {
             return Ok(());
         }
         let files = Arc::new(Files::for_prepare(&self.protection, Layers::Preparing)?);
-        let prepared = self.prepare(&files, no_cache, report).await;
+        let prepared = self.prepare(&files, report).await;
         let discarded = files.discard().map_err(FilesError::Create);
         prepared.and(discarded.map_err(Into::into))
     }
@@ -239,10 +252,9 @@ impl Environment {
     async fn prepare(
         &mut self,
         files: &Arc<Files>,
-        no_cache: bool,
         report: &ProgressFn,
     ) -> Result<(), EnvironmentError> {
-        let cache = if no_cache {
+        let cache = if self.no_cache {
             Err("--no-cache".to_owned())
         } else {
             let format = self.servers.data_format();
@@ -266,11 +278,11 @@ impl Environment {
             return Ok(self.servers.save_prepared().await?);
         }
         let has_stacks = false;
-        let mut redirects = Redirects::new(&self.network, files, has_stacks)?;
-        if cache.is_ok() {
-            // A cache entry is valid only while the files that the commands used stay the same.
-            redirects.note_files();
-        }
+        // A cache entry and a saved result are valid only while the files that the commands used stay the same.
+        let log = FileLog::default();
+        self.prepared_from = PreparedFrom::Commands(log.clone(), SystemTime::now());
+        let redirects = Redirects::new(&self.network, files, has_stacks)?
+            .with_file_log((!self.no_cache).then(|| log.clone()));
         // `has_objects` means that the commands left data outside the databases. The result is then
         // not cached, because the restored rows could refer to objects that no longer exist.
         let has_objects = self
@@ -283,13 +295,72 @@ impl Environment {
             && let Err(error) = cache.store(
                 data,
                 files.view(),
-                redirects.used_files(),
+                &log,
                 self.registry().run(),
             )
         {
             report(&format!("cannot cache the database: {error}"));
         }
         Ok(())
+    }
+
+    /// Returns whether the user has asked to do without cached results.
+    pub fn ignores_cache(&self) -> bool {
+        self.no_cache
+    }
+
+    /// Returns the directory for the saved results of explorations.
+    ///
+    /// # Errors
+    /// Returns the reason why the harness cannot know all that a result depends on, or has no place for it.
+    pub fn results_directory(&self) -> Result<PathBuf, String> {
+        let mut dependencies = self.manifest.dependencies.iter();
+        let external = dependencies.find(|(_, one)| matches!(one.provide, Provide::External { .. }));
+        if let Some((name, _)) = external {
+            return Err(format!("`{name}` is an external server"));
+        }
+        if !self.manifest.network.allow.is_empty() {
+            return Err("`network.allow` leads to real servers".to_owned());
+        }
+        if self.has_containers {
+            return Err("the processes run in containers".to_owned());
+        }
+        let directory = deployment::cache_directory(self.registry().environment());
+        Ok(directory.ok_or(cache::NO_DIRECTORY)?.join(cache::RESULTS))
+    }
+
+    /// Returns what every result depends on apart from files. Each key is a noun that names its value.
+    pub fn circumstances(&self) -> BTreeMap<String, String> {
+        let variables = cache::inherited(self.registry().environment()).map(|(name, value)| {
+            let name = format!("the variable {}", name.display());
+            (name, value.display().to_string())
+        });
+        let versions = self.versions.iter();
+        let versions = versions.map(|(name, version)| (format!("the version of {name}"), version.clone()));
+        let others = [
+            ("the manifest", self.manifest.fingerprint()),
+            ("the containment of files", self.protection.describe()),
+        ];
+        let others = others.map(|(name, value)| (name.to_owned(), value));
+        variables.chain(versions).chain(others).collect()
+    }
+
+    /// Returns the files that the `prepare` commands have used.
+    ///
+    /// # Errors
+    /// If they are unknown, or have changed since.
+    pub fn prepared_from(&self, checkout: &mut Checkout) -> std::io::Result<Inputs> {
+        match &self.prepared_from {
+            PreparedFrom::Cache(inputs) => Ok(inputs.clone()),
+            PreparedFrom::Commands(log, started) => {
+                let notes = log.notes().ok_or_else(|| {
+                    std::io::Error::other("the harness cannot see which files `prepare` reads")
+                })?;
+                let inputs = Inputs::new(&notes, self.registry().run().as_str(), checkout);
+                inputs.check_unchanged_since(*started, checkout)?;
+                Ok(inputs)
+            }
+        }
     }
 
     /// Creates the clock of the rehearsal with this `number`, if the whole system can follow it.
@@ -305,7 +376,8 @@ impl Environment {
     async fn restore(&mut self, cache: &Cache) -> Result<(), String> {
         let restored = match cache.find() {
             Ok(None) => return Err("no cache entry for these commands and inputs".to_owned()),
-            Ok(Some((data, run))) => {
+            Ok(Some(Found { data, run, used })) => {
+                self.prepared_from = PreparedFrom::Cache(used);
                 let restored = self.servers.restore(&data, &run).await;
                 restored.map_err(|error| error.to_string())
             }
@@ -439,7 +511,7 @@ impl Environment {
             settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
-            redirects: Redirects::new(&self.network, &files, plan.has_stacks())?.with_time(&time),
+            redirects: Redirects::new(&self.network, &files, plan.has_stacks())?.with_time(&time).with_file_log(plan.file_log()),
             requests,
             files,
             time,

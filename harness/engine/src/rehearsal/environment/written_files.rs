@@ -3,12 +3,11 @@
 //! Of a file that the commands have only appended to, the entry has only the new end. Otherwise each line
 //! that the developer's own server logs would make the entry stale.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use rehearsal_containment::{Change, FileUse, Tree, View};
+use rehearsal_containment::{Change, FileNote, FileNotes, FileUse, Tree, View};
 use serde::{Deserialize, Serialize};
 
 /// The directory that stands for `/`.
@@ -31,11 +30,12 @@ pub(super) struct WrittenFiles {
 
 impl WrittenFiles {
     /// Lists the changes in `view`. Adds each real file that a saved one will hide to the `used` files.
-    pub(super) fn new(view: &View, used: &mut BTreeMap<PathBuf, FileUse>) -> io::Result<Self> {
+    pub(super) fn new(view: &View, used: &mut FileNotes) -> io::Result<Self> {
         let tree = view.tree();
         let mut list = Vec::new();
         for Change { path, is_whole } in view.changes()? {
-            let is_log = used.get(&path) == Some(&FileUse::Appended);
+            let usage = used.get(&path).map(|note| note.usage);
+            let is_log = usage == Some(FileUse::Appended);
             let end = is_log
                 .then(|| new_end(&path, &tree.locate(&path)))
                 .flatten();
@@ -44,8 +44,8 @@ impl WrittenFiles {
                 None if is_whole => Written::Whole,
                 None => Written::Directory,
             };
-            if matches!(written, Written::Whole) && used.get(&path) != Some(&FileUse::Read) {
-                used.insert(path.clone(), FileUse::Checked);
+            if matches!(written, Written::Whole) && usage != Some(FileUse::Read) {
+                used.insert(path.clone(), FileNote::new(FileUse::Checked));
             }
             list.push((path, written));
         }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_clock::{Clock, Time};
-use rehearsal_containment::{Event, FileUse, GoHooks, Machine, Scope, Table, Target, Unavailable};
+use rehearsal_containment::{Event, FileLog, GoHooks, Machine, Scope, Table, Target, Unavailable};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_manifest::protocol::mysql::MYSQL;
@@ -156,7 +156,7 @@ pub(super) struct Redirects {
     network: Arc<Network>,
     scope: Scope,
     files: Arc<Files>,
-    notes_files: bool,
+    file_log: Option<FileLog>,
     recorder: Option<Recorder>,
     clock: Option<Arc<Clock>>,
 }
@@ -350,7 +350,7 @@ impl Redirects {
         Ok(Self {
             network: Arc::clone(network),
             files: Arc::clone(files),
-            notes_files: false,
+            file_log: None,
             scope: Scope::new(Arc::clone(&network.machine)),
             recorder: recorder.transpose()?,
             clock: None,
@@ -387,14 +387,9 @@ impl Redirects {
         hooks
     }
 
-    /// Makes the processes that start from now on note the files that they use.
-    pub(super) fn note_files(&mut self) {
-        self.notes_files = true;
-    }
-
-    /// See [`Scope::files`].
-    pub(super) fn used_files(&self) -> Option<BTreeMap<PathBuf, FileUse>> {
-        self.scope.files()
+    /// Makes the processes note the files that they use in `file_log`, if there is one.
+    pub(super) fn with_file_log(self, file_log: Option<FileLog>) -> Self {
+        Self { file_log, ..self }
     }
 
     /// Contains a process, and gives it the preloaded library.
@@ -414,6 +409,9 @@ impl Redirects {
         settings.library = Some(library.file());
         if let Some(authorities) = &network.authorities {
             library.trust(authorities, &mut spec.environment);
+        }
+        if self.file_log.is_some() && !member.is_isolated {
+            library.ask_for_coverage(&mut spec.environment);
         }
         if let Some(recorder) = &self.recorder {
             let manifest = &network.manifest;
@@ -454,9 +452,12 @@ impl Redirects {
             // A container does not descend from the harness, and so has other restrictions.
             Containment::Unavailable(_) => member.is_isolated,
         };
+        if member.is_isolated || !is_contained {
+            self.file_log.iter().for_each(FileLog::record_gap);
+        }
         spec.routes = is_contained.then(|| {
             self.scope.add(Table {
-                notes_files: self.notes_files,
+                file_log: self.file_log.clone().filter(|_| !member.is_isolated),
                 files: spec.files.clone(),
                 go_hooks: self.go_hooks(name),
                 ..self.network.table(name, member)

@@ -1,0 +1,470 @@
+//! Keeps the recording of an exploration between runs, with all that it depends on.
+//!
+//! The unit of reuse is a kind of message, with its control runs and all its tests. A new test is never
+//! compared with an old control run, because the date alone can make them differ.
+//!
+//! An entry of the cache is a directory. It has the files of the failed tests, and one compressed file
+//! with two lines: the [`Batch`]es and the recording. Each checkout and each choice of options has its own
+//! entry, but a new checkout starts from the newest entry of any other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use rehearsal_core::private_dir::{create_output_dir, remove_tree};
+use rehearsal_core::redact::redactor;
+use rehearsal_engine::rehearsal::Environment;
+use rehearsal_inputs::{
+    CacheDirectory, Checkout, FileLog, Freshness, Inputs, MAX_AGE, short_digest,
+};
+use rehearsal_manifest::Manifest;
+use rehearsal_run::Keep;
+use rehearsal_run::shards::copy_files;
+use rehearsal_verdict::model::reuse::{Kind, Reuse};
+use rehearsal_verdict::{Mark, Outcome, Recording, Request, TestPlan};
+use serde::{Deserialize, Serialize};
+
+use crate::exploration::Exploration;
+use crate::system::clock::wall_time;
+use crate::system::file_logs::{FileLogs, Subject};
+
+/// Enough for several projects, each with a few shards.
+const MAX_ENTRIES: usize = 32;
+const FILE: &str = "results.jsonl.gz";
+const HARNESS: &str = "the `rehearse` program";
+
+/// What the results of one run depend on.
+#[derive(Serialize, Deserialize)]
+struct Batch {
+    recorded: SystemTime,
+    /// A digest for each of [`Environment::circumstances`], and for the harness itself.
+    circumstances: BTreeMap<String, String>,
+    prepare: Inputs,
+    /// The inputs of a system without work.
+    startup: Inputs,
+    workloads: Vec<Workload>,
+}
+
+/// What the results for one kind of message depend on, or those for a race of two kinds.
+#[derive(Serialize, Deserialize)]
+struct Workload {
+    subject: Subject,
+    /// A digest of the sample or the content that the harness submits.
+    message: Option<String>,
+    files: Inputs,
+    /// Whether each test of the kind has a verdict.
+    is_complete: bool,
+}
+
+/// The saved recording, as far as a run can use it.
+#[derive(Clone)]
+pub(crate) struct Earlier {
+    json: Arc<str>,
+    pub(crate) reuse: Reuse,
+    /// Whether a source file has changed since a system was last started. It may then fail to start.
+    pub(crate) is_edited: bool,
+}
+
+impl Earlier {
+    pub(crate) fn recording(&self) -> Recording {
+        Recording::from_json(&self.json).expect("it was read once before")
+    }
+}
+
+/// The entry for one exploration.
+pub(crate) struct Saved {
+    environment: Arc<Environment>,
+    cache: CacheDirectory,
+    /// The part of the entry's name that all checkouts share.
+    key: String,
+    entry: PathBuf,
+    opened: SystemTime,
+    circumstances: BTreeMap<String, String>,
+    /// The entry that was loaded, and its batches with the newest first.
+    loaded: Option<(PathBuf, Vec<Batch>)>,
+    pub(crate) logs: FileLogs,
+}
+
+/// Returns whether `request` is for an ordinary run. Any other is meant to show what happens now.
+pub(crate) fn is_allowed(request: &Request) -> bool {
+    request.takes_shortcuts()
+        && request.only.is_empty()
+        && request.pairs.is_none()
+        && request.keep != Keep::All
+}
+
+impl Saved {
+    /// # Errors
+    /// Returns the reason why no result can be saved.
+    pub(crate) fn open(environment: &Arc<Environment>, request: &Request) -> io::Result<Self> {
+        let directory = environment.results_directory().map_err(io::Error::other)?;
+        let cache = CacheDirectory::open(directory, MAX_ENTRIES)?;
+        let manifest = environment.manifest();
+        let mut checkout = Checkout::new(&manifest.root)?;
+        let key = short_digest(serde_json::to_vec(&(&manifest.name, request, request.fork))?);
+        let place = (checkout.root(), manifest.path.file_name());
+        let entry = cache.entry(&format!("{key}-{}", short_digest(format!("{place:?}"))));
+        let circumstances = environment.circumstances().into_iter();
+        let mut circumstances: BTreeMap<_, _> = circumstances
+            .map(|(name, value)| (name, checkout.digest_text(&value)))
+            .collect();
+        let harness = checkout.digest(Path::new("/proc/self/exe"));
+        circumstances.insert(HARNESS.to_owned(), harness.unwrap_or_default());
+        Ok(Self {
+            environment: Arc::clone(environment),
+            cache,
+            key,
+            entry,
+            opened: wall_time(),
+            circumstances,
+            loaded: None,
+            logs: FileLogs::default(),
+        })
+    }
+
+    /// Removes the entries for these options, so that no later run returns to a result that the user has
+    /// distrusted.
+    pub(crate) fn discard(self) -> io::Result<()> {
+        self.candidates()?.iter().try_for_each(|entry| remove_tree(entry))
+    }
+
+    fn candidates(&self) -> io::Result<Vec<PathBuf>> {
+        let mut entries = self.cache.entries()?;
+        entries.retain(|entry| {
+            let name = entry.file_name().unwrap_or_default();
+            name.to_string_lossy().starts_with(&self.key)
+        });
+        entries.sort_by_key(|entry| *entry != self.entry);
+        Ok(entries)
+    }
+
+    /// Decides which of `kinds` need not run. Returns `None` if nothing is saved.
+    ///
+    /// # Errors
+    /// If the entry is damaged, or comes from a harness with another format.
+    pub(crate) fn load(&mut self, kinds: &BTreeSet<Kind>) -> io::Result<Option<Earlier>> {
+        let Some(entry) = self.candidates()?.into_iter().next() else {
+            return Ok(None);
+        };
+        let read = || {
+            let text = io::read_to_string(GzDecoder::new(File::open(entry.join(FILE))?))?;
+            let (batches, json) = text.split_once('\n').unwrap_or_default();
+            let batches: Vec<Batch> = serde_json::from_str(batches)?;
+            Recording::from_json(json).map_err(io::Error::other)?;
+            io::Result::Ok((batches, Arc::from(json)))
+        };
+        let (batches, json) = read()
+            .map_err(|error| io::Error::other(format!("{}: {error}", entry.display())))?;
+        let manifest = self.environment.manifest();
+        let mut comparison = Comparison {
+            manifest,
+            circumstances: &self.circumstances,
+            now: self.opened,
+            checkout: Checkout::new(&manifest.root)?,
+        };
+        let earlier = Earlier {
+            json,
+            reuse: comparison.choose(&batches, kinds),
+            is_edited: batches.first().is_none_or(|newest| {
+                newest.startup.compare(&mut comparison.checkout) != Freshness::Same
+            }),
+        };
+        self.loaded = Some((entry, batches));
+        Ok(Some(earlier))
+    }
+
+    /// Copies the files of the reused tests into the run's `directory`.
+    pub(crate) fn restore_files(&self, outcomes: &[Outcome], directory: &Path) {
+        if let Some((entry, _)) = &self.loaded {
+            for outcome in outcomes.iter().filter(|outcome| outcome.is_reused) {
+                // The verdict does not depend on these files, and the report says if one is missing.
+                let _ = copy_files(outcome.history.as_deref(), entry, directory);
+            }
+        }
+    }
+
+    /// Replaces the entry with `recording`, whose results are those of `exploration`.
+    ///
+    /// # Errors
+    /// If it is not known what the results depend on, or the entry cannot be written.
+    pub(crate) fn save(mut self, recording: &Recording, exploration: &Exploration) -> io::Result<()> {
+        let loaded = self.loaded.take();
+        let is_own = loaded.as_ref().is_some_and(|(entry, _)| *entry == self.entry);
+        let mut batches = loaded.map(|(_, batches)| batches).unwrap_or_default();
+        if self.logs.has_started() {
+            let reused = &recording.reuse.kinds;
+            for batch in &mut batches {
+                let workloads = &mut batch.workloads;
+                workloads.retain(|one| one.subject.kinds().all(|kind| reused.contains(&kind)));
+            }
+            batches.retain(|batch| !batch.workloads.is_empty());
+            batches.insert(0, self.record(recording, exploration)?);
+        } else if is_own {
+            return Ok(());
+        }
+        let unfinished = self.entry.with_extension(&recording.request.run);
+        let write = || {
+            create_output_dir(&unfinished)?;
+            let file = File::create(unfinished.join(FILE))?;
+            let mut file = GzEncoder::new(file, Compression::fast());
+            writeln!(file, "{}", serde_json::to_string(&batches)?)?;
+            file.write_all(redactor().json(&recording.to_json()).as_bytes())?;
+            file.finish()?;
+            let outcomes = exploration.outcomes.iter();
+            for failed in outcomes.filter(|outcome| outcome.mark.is_failure()) {
+                let history = failed.history.as_deref();
+                copy_files(history, &recording.request.directory, &unfinished)
+                    .map_err(io::Error::other)?;
+            }
+            // The first run has no entry yet.
+            let _ = remove_tree(&self.entry);
+            fs::rename(&unfinished, &self.entry)
+        };
+        write().inspect_err(|_| drop(remove_tree(&unfinished)))?;
+        self.cache.close()
+    }
+
+    /// Returns what the deployments of this run have used.
+    fn record(&self, recording: &Recording, exploration: &Exploration) -> io::Result<Batch> {
+        let manifest = self.environment.manifest();
+        let request = &recording.request;
+        let mut checkout = Checkout::new(&manifest.root)?;
+        let notes = |log: &FileLog| {
+            let unseen = || io::Error::other("the harness cannot see which files the processes read");
+            log.notes().ok_or_else(unseen)
+        };
+        let startup = Inputs::new(&notes(self.logs.startup())?, &request.run, &mut checkout);
+        startup.check_unchanged_since(self.opened, &checkout)?;
+        let incomplete = incomplete_kinds(&exploration.plan, &exploration.outcomes, request);
+        let mut workloads = Vec::new();
+        for (subject, log) in self.logs.workloads() {
+            // A control run that all kinds share can submit a message of a reused kind.
+            if subject.kinds().all(|kind| recording.reuse.kinds.contains(&kind)) {
+                continue;
+            }
+            let files = startup.additions(&notes(&log)?, &request.run, &mut checkout);
+            files.check_unchanged_since(self.opened, &checkout)?;
+            workloads.push(Workload {
+                message: digest_message(manifest, &subject.kind, &mut checkout),
+                is_complete: !incomplete.contains(&subject.kind),
+                subject,
+                files,
+            });
+        }
+        Ok(Batch {
+            recorded: self.opened,
+            circumstances: self.circumstances.clone(),
+            prepare: self.environment.prepared_from(&mut checkout)?,
+            startup,
+            workloads,
+        })
+    }
+}
+
+/// Returns the kinds that have a test without a verdict, or that were skipped for what may be a passing reason.
+fn incomplete_kinds(plan: &TestPlan, outcomes: &[Outcome], request: &Request) -> BTreeSet<Kind> {
+    let judged = outcomes.iter();
+    let judged = judged.filter(|outcome| !matches!(outcome.mark, Mark::Error | Mark::Inconclusive));
+    let judged: BTreeSet<_> = judged.map(|outcome| outcome.test.key()).collect();
+    let tests = plan.for_shard(request.shard).into_iter();
+    let open = tests.filter(|test| !judged.contains(&test.key()));
+    let skipped = plan.coverage.jobs.skipped.iter();
+    let skipped = skipped.filter(|sample| !sample.is_certain);
+    open.map(|test| test.kind.clone())
+        .chain(skipped.map(|sample| Some(sample.name.clone())))
+        .collect()
+}
+
+fn digest_message(manifest: &Manifest, kind: &Kind, checkout: &mut Checkout) -> Option<String> {
+    let messages = &manifest.messages;
+    if let Some(sample) = messages.submit_of(kind.as_deref()).sample() {
+        return checkout.digest(&std::path::absolute(&sample.path).ok()?);
+    }
+    let name = kind.as_ref().or(messages.kinds.keys().next())?;
+    checkout.digest(messages.kinds.get(name)?.content.as_ref()?)
+}
+
+/// Compares saved batches with the present.
+struct Comparison<'a> {
+    manifest: &'a Manifest,
+    circumstances: &'a BTreeMap<String, String>,
+    now: SystemTime,
+    checkout: Checkout,
+}
+
+impl Comparison<'_> {
+    fn choose(&mut self, batches: &[Batch], kinds: &BTreeSet<Kind>) -> Reuse {
+        let mut reuse = Reuse {
+            changed: kinds.clone(),
+            ..Reuse::default()
+        };
+        let mut races = Vec::new();
+        let mut unsaved = kinds.clone();
+        for batch in batches {
+            let shared = self.find_shared_change(batch);
+            for workload in &batch.workloads {
+                let kind = &workload.subject.kind;
+                if workload.subject.against.is_some() {
+                    races.push(workload);
+                } else if unsaved.remove(kind) {
+                    if let Some(cause) = shared.clone().or_else(|| self.find_change(workload)) {
+                        reuse.rerun(kind, cause);
+                        continue;
+                    }
+                    reuse.changed.remove(kind);
+                    if workload.is_complete {
+                        reuse.kinds.insert(kind.clone());
+                    } else {
+                        reuse.rerun(kind, "the last run left some without a verdict".to_owned());
+                    }
+                }
+            }
+        }
+        // A race can reach code that neither kind runs alone.
+        for race in races {
+            if race.subject.kinds().all(|kind| reuse.kinds.contains(&kind))
+                && let Some(cause) = self.find_change(race)
+            {
+                reuse.rerun(&race.subject.kind, cause);
+                reuse.changed.insert(race.subject.kind.clone());
+            }
+        }
+        for kind in unsaved {
+            reuse.rerun(&kind, "they are new".to_owned());
+        }
+        reuse
+    }
+
+    /// Describes a change that makes all results of `batch` stale.
+    fn find_shared_change(&mut self, batch: &Batch) -> Option<String> {
+        let [old, new] = [&batch.circumstances, self.circumstances];
+        let mut names = old.keys().chain(new.keys());
+        if let Some(name) = names.find(|name| old.get(*name) != new.get(*name)) {
+            return Some(format!("{name} has changed"));
+        }
+        let age = self.now.duration_since(batch.recorded);
+        if age.is_ok_and(|age| age > MAX_AGE) {
+            return Some("the saved results are over a week old".to_owned());
+        }
+        let mut inputs = [&batch.startup, &batch.prepare].into_iter();
+        inputs.find_map(|inputs| self.find_changed_file(inputs))
+    }
+
+    fn find_change(&mut self, workload: &Workload) -> Option<String> {
+        let message = digest_message(self.manifest, &workload.subject.kind, &mut self.checkout);
+        if message != workload.message {
+            return Some("the submitted sample or content has changed".to_owned());
+        }
+        self.find_changed_file(&workload.files)
+    }
+
+    fn find_changed_file(&mut self, inputs: &Inputs) -> Option<String> {
+        match inputs.compare(&mut self.checkout) {
+            Freshness::Stale(change) => Some(change.to_string()),
+            Freshness::Same | Freshness::Edited => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rehearsal_inputs::{FileNote, FileUse};
+
+    use super::*;
+
+    const MANIFEST: &str = "
+version: 1
+name: shop
+dependencies:
+  queue: { protocol: sqs, provide: embedded, queues: { jobs: {} } }
+processes:
+  worker: { command: [python3, worker.py, '${queue.url}'], consumes: queue/jobs }
+messages:
+  kinds:
+    pay: { submit: { queue: queue/jobs, body: { pay: '${message.key}' } } }
+    ship: { submit: { queue: queue/jobs, body: { ship: '${message.key}' } } }
+";
+
+    /// Saves a batch, lets `change` edit it and the project, and returns the lines about the reuse.
+    fn choose(change: impl FnOnce(&mut Batch, &Path)) -> Vec<String> {
+        let project = tempfile::tempdir().unwrap();
+        let mut checkout = Checkout::new(project.path()).unwrap();
+        let root = checkout.root().to_owned();
+        let mut inputs = |name: &str| {
+            let notes = [(root.join(name), FileNote::new(FileUse::Read))].into();
+            Inputs::new(&notes, "the-run-id", &mut checkout)
+        };
+        let subjects = [("pay", None), ("ship", None), ("ship", Some("pay"))];
+        let workloads = subjects.map(|(kind, against)| Workload {
+            subject: Subject {
+                kind: Some(kind.to_owned()),
+                against: against.map(str::to_owned),
+            },
+            message: None,
+            files: inputs(against.map_or(kind, |_| "race")),
+            is_complete: true,
+        });
+        let mut batch = Batch {
+            recorded: SystemTime::UNIX_EPOCH + MAX_AGE,
+            circumstances: BTreeMap::new(),
+            prepare: inputs("schema"),
+            startup: inputs("settings"),
+            workloads: workloads.into(),
+        };
+        change(&mut batch, &root);
+        let mut comparison = Comparison {
+            manifest: &Manifest::parse(&root.join("rehearsal.yaml"), MANIFEST).unwrap(),
+            circumstances: &BTreeMap::new(),
+            now: SystemTime::UNIX_EPOCH + MAX_AGE * 3 / 2,
+            checkout: Checkout::new(&root).unwrap(),
+        };
+        let kinds = ["pay", "ship"].map(|kind| Some(kind.to_owned())).into();
+        let facts = comparison.choose(&[batch], &kinds).facts(true).into_iter();
+        let reruns = facts.filter(|(label, _)| *label == "run again");
+        reruns.map(|(_, text)| text).collect()
+    }
+
+    #[test]
+    fn a_file_reruns_the_kinds_that_depend_on_it() {
+        for (file, expected) in [
+            ("README", None),
+            ("pay", Some("the tests of `pay`, because pay is new")),
+            ("race", Some("the tests of `ship`, because race is new")),
+            ("schema", Some("all tests, because schema is new")),
+            ("settings", Some("all tests, because settings is new")),
+        ] {
+            let reruns = choose(|_, root| fs::write(root.join(file), "").unwrap());
+            assert_eq!(reruns, Vec::from_iter(expected));
+        }
+    }
+
+    #[test]
+    fn a_result_is_stale_for_reasons_other_than_files() {
+        assert_eq!(
+            choose(|batch, _| batch.recorded = SystemTime::UNIX_EPOCH),
+            ["all tests, because the saved results are over a week old"]
+        );
+        assert_eq!(
+            choose(|batch, _| drop(batch.circumstances.insert("TZ".to_owned(), String::new()))),
+            ["all tests, because TZ has changed"]
+        );
+        assert_eq!(
+            choose(|batch, _| batch.workloads[0].message = Some(String::new())),
+            ["the tests of `pay`, because the submitted sample or content has changed"]
+        );
+        assert_eq!(
+            choose(|batch, _| batch.workloads[0].is_complete = false),
+            ["the tests of `pay`, because the last run left some without a verdict"]
+        );
+        assert_eq!(
+            choose(|batch, _| drop(batch.workloads.remove(0))),
+            ["the tests of `pay`, because they are new"]
+        );
+    }
+}

@@ -1,0 +1,306 @@
+//! Splits a source file into its *top level*, which runs when the file is loaded, and its functions.
+//!
+//! The top level has everything but the bodies of the outermost functions. That includes constants,
+//! decorators, default values, and the list of a class's methods.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Range, RangeInclusive};
+
+use tree_sitter::{Language, Node, Parser};
+
+use crate::short_digest;
+
+/// The kinds of node in a grammar that matter here.
+struct Grammar {
+    language: Language,
+    functions: &'static [&'static str],
+    /// The function that only binds a name in its own module, if it is a statement of that module.
+    plain: Option<&'static str>,
+}
+
+impl Grammar {
+    fn of(extension: &str) -> Option<Self> {
+        Some(match extension {
+            "py" => Self {
+                language: tree_sitter_python::LANGUAGE.into(),
+                functions: &["function_definition"],
+                plain: Some("function_definition"),
+            },
+            // A method outside of any class belongs to every object.
+            "rb" => Self {
+                language: tree_sitter_ruby::LANGUAGE.into(),
+                functions: &["method", "singleton_method"],
+                plain: None,
+            },
+            "js" | "cjs" | "mjs" => Self {
+                language: tree_sitter_javascript::LANGUAGE.into(),
+                functions: &[
+                    "arrow_function",
+                    "function_declaration",
+                    "function_expression",
+                    "generator_function",
+                    "generator_function_declaration",
+                    "method_definition",
+                ],
+                plain: Some("function_declaration"),
+            },
+            _ => return None,
+        })
+    }
+}
+
+/// The digests of the parts of one file.
+#[derive(Debug)]
+pub(crate) struct Outline {
+    /// The top level without the plain functions.
+    pub(crate) top: String,
+    /// The signatures of the *plain* functions, by name. Such a function has no decorator, and the top level
+    /// does not use its name. To add one therefore changes nothing for the code that exists.
+    pub(crate) plain: BTreeMap<String, String>,
+    /// The outermost functions, by their name and their number among those with that name.
+    pub(crate) functions: BTreeMap<String, Function>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Function {
+    /// The lines from its first decorator to its end, counted from 1.
+    lines: RangeInclusive<usize>,
+    pub(crate) body: String,
+}
+
+/// One statement of the module.
+struct Statement<'a> {
+    /// Its text without the bodies of its functions.
+    text: Vec<u8>,
+    /// Its name, if it has the form of a plain function.
+    function: Option<&'a [u8]>,
+}
+
+impl Outline {
+    /// Returns `None` if the language is unknown, or the text has a syntax error.
+    pub(crate) fn parse(extension: &str, source: &[u8]) -> Option<Self> {
+        let grammar = Grammar::of(extension)?;
+        let mut parser = Parser::new();
+        parser.set_language(&grammar.language).ok()?;
+        let tree = parser.parse(source, None)?;
+        let root = Some(tree.root_node()).filter(|root| !root.has_error())?;
+        let mut functions = BTreeMap::new();
+        let mut statements = Vec::new();
+        let mut has_code = false;
+        for node in root.children(&mut root.walk()) {
+            let is_comment = node.kind() == "comment";
+            has_code |= !is_comment;
+            // The first comments can set the encoding, or freeze Ruby's strings.
+            if !is_comment || !has_code {
+                let name = node.child_by_field_name("name");
+                let name = name.filter(|_| grammar.plain == Some(node.kind()));
+                statements.push(Statement {
+                    text: cut_bodies(&grammar, node, source, &mut functions),
+                    function: name.map(|name| &source[name.byte_range()]),
+                });
+            }
+        }
+        let plain = take_plain(&mut statements);
+        let top: Vec<_> = statements.into_iter().map(|one| one.text).collect();
+        Some(Self {
+            top: short_digest(top.join(&0)),
+            plain,
+            functions,
+        })
+    }
+
+    /// Returns the keys of the functions that have any of `lines`. A nested function counts as the
+    /// one around it.
+    pub(crate) fn functions_at<'a>(
+        &'a self,
+        lines: &'a BTreeSet<u32>,
+    ) -> impl Iterator<Item = (&'a String, &'a Function)> {
+        self.functions.iter().filter(|(_, function)| {
+            let mut lines = lines.iter();
+            lines.any(|line| function.lines.contains(&(*line as usize)))
+        })
+    }
+}
+
+/// Returns the text of `statement` without the bodies of its functions, and adds those to `functions`.
+fn cut_bodies(
+    grammar: &Grammar,
+    statement: Node<'_>,
+    source: &[u8],
+    functions: &mut BTreeMap<String, Function>,
+) -> Vec<u8> {
+    let mut text = Vec::new();
+    let mut copied = statement.start_byte();
+    let mut pending = vec![statement];
+    while let Some(node) = pending.pop() {
+        let Some(body) = body_of(grammar, node) else {
+            let children: Vec<_> = node.children(&mut node.walk()).collect();
+            pending.extend(children.into_iter().rev());
+            continue;
+        };
+        let name = node.child_by_field_name("name");
+        let name = name.and_then(|name| name.utf8_text(source).ok());
+        let mut keys = (1..).map(|number| format!("{}#{number}", name.unwrap_or_default()));
+        let key = keys.find(|key| !functions.contains_key(key));
+        let decorated = node.parent();
+        let decorated = decorated.filter(|parent| parent.kind() == "decorated_definition");
+        let first_line = decorated.unwrap_or(node).start_position().row + 1;
+        text.extend(&source[copied..body.start]);
+        copied = body.end;
+        let function = Function {
+            lines: first_line..=node.end_position().row + 1,
+            body: short_digest(&source[body]),
+        };
+        functions.insert(key.expect("the numbers never end"), function);
+    }
+    text.extend(&source[copied..statement.end_byte()]);
+    text
+}
+
+/// Returns the bytes after the signature, if `node` is a function.
+fn body_of(grammar: &Grammar, node: Node<'_>) -> Option<Range<usize>> {
+    let body = node.child_by_field_name("body");
+    let body = body.filter(|_| grammar.functions.contains(&node.kind()))?;
+    // A comment on the first line of a body precedes its node.
+    let mut earlier = std::iter::successors(body.prev_sibling(), Node::prev_sibling);
+    let signature = earlier.find(|sibling| sibling.kind() != "comment")?;
+    Some(signature.end_byte()..node.end_byte())
+}
+
+/// Removes the plain functions from `statements`, and returns the digests of their signatures.
+fn take_plain(statements: &mut Vec<Statement<'_>>) -> BTreeMap<String, String> {
+    let mut mentions: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
+    let is_separator = |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'_';
+    for statement in &*statements {
+        // A parameter may have the name of another function.
+        let words = statement.function.map_or_else(
+            || statement.text.split(is_separator).collect(),
+            |name| vec![name],
+        );
+        for word in words {
+            *mentions.entry(word.to_vec()).or_default() += 1;
+        }
+    }
+    // Any new name could replace one that such an import has bound.
+    let has_wildcard = statements
+        .iter()
+        .any(|statement| statement.text.windows(8).any(|text| text == b"import *"));
+    let mut plain = BTreeMap::new();
+    statements.retain(|statement| {
+        // Python calls a module's `__getattr__` by itself.
+        let name = statement
+            .function
+            .filter(|name| mentions[*name] == 1 && !name.starts_with(b"__") && !has_wildcard);
+        let name = name.map(|name| String::from_utf8_lossy(name).into_owned());
+        let is_plain = name.is_some();
+        plain.extend(name.map(|name| (name, short_digest(&statement.text))));
+        !is_plain
+    });
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PYTHON: &str = "\
+import mail
+LIMIT = 3
+
+@task(retries=1)
+def charge(order):
+    # First
+    def inner():
+        return 1
+    return inner()
+
+class Order:
+    def save(self):
+        return 2
+
+def helper(count=1):
+    return 3
+";
+
+    fn changes_top(extension: &str, source: &str, old: &str, new: &str) -> bool {
+        assert!(source.contains(old), "{old}");
+        let [before, after] = [source, &source.replace(old, new)]
+            .map(|text| Outline::parse(extension, text.as_bytes()).unwrap());
+        before.top != after.top
+    }
+
+    #[test]
+    fn the_top_level_of_python_is_all_that_runs_at_the_import() {
+        let new_function = |text: &str| format!("{text}:\n    pass\n\nclass Order");
+        for (old, new, is_changed) in [
+            ("return 1", "return 10\n\n        # More", false),
+            ("# First", "# Second", false),
+            ("return 2", "return 20", false),
+            ("LIMIT = 3\n", "LIMIT = 3\n\n# Why\n", false),
+            ("class Order", &new_function("def fresh(mail)"), false),
+            ("LIMIT = 3", "LIMIT = 4", true),
+            ("import mail", "# coding: latin-1\nimport mail", true),
+            ("retries=1", "retries=2", true),
+            ("def charge(order)", "def charge(order, force)", true),
+            ("return 2", "return 2\n    def delete(self):\n        pass", true),
+            ("return 2", "return 2\n    strict = True", true),
+            ("return 3", "return 3\nLIMIT = 5", true),
+            ("class Order", &new_function("@task\ndef fresh()"), true),
+            ("class Order", &new_function("def mail()"), true),
+            ("class Order", &new_function("def helper()"), true),
+            ("class Order", &new_function("def __getattr__(name)"), true),
+        ] {
+            assert_eq!(changes_top("py", PYTHON, old, new), is_changed, "{new}");
+        }
+    }
+
+    #[test]
+    fn no_function_is_plain_beside_a_wildcard_import() {
+        let source = PYTHON.replace("import mail", "from mail import *");
+        assert!(Outline::parse("py", source.as_bytes()).unwrap().plain.is_empty());
+    }
+
+    #[test]
+    fn a_line_belongs_to_the_outermost_function_with_its_decorators() {
+        let outline = Outline::parse("py", PYTHON.as_bytes()).unwrap();
+        let at = |line| {
+            let lines = [line].into();
+            let keys = outline.functions_at(&lines).map(|(key, _)| key.clone());
+            keys.collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(
+            [4, 7, 11, 12].map(at),
+            ["charge#1", "charge#1", "", "save#1"]
+        );
+    }
+
+    #[test]
+    fn ruby_has_methods_and_no_plain_functions() {
+        let source = "class Job\n  retry_on Timeout\n  def perform(id)\n    charge(id)\n  rescue Error\n    raise\n  end\nend\n";
+        for (old, new, is_changed) in [
+            ("charge(id)", "refund(id)", false),
+            ("raise", "nil", false),
+            ("Timeout", "Error", true),
+            ("end\nend\n", "end\nend\ndef charge\n  1\nend\n", true),
+        ] {
+            assert_eq!(changes_top("rb", source, old, new), is_changed, "{new}");
+        }
+    }
+
+    #[test]
+    fn javascript_has_functions_in_expressions() {
+        let source = "const limit = 3;\nnew Worker('q', async (job) => charge(job), { attempts: 1 });\n";
+        for (old, new, is_changed) in [
+            ("charge(job)", "{ refund(job); }", false),
+            ("const limit", "function fresh() {}\nconst limit", false),
+            ("attempts: 1", "attempts: 2", true),
+        ] {
+            assert_eq!(changes_top("js", source, old, new), is_changed, "{new}");
+        }
+    }
+
+    #[test]
+    fn a_syntax_error_has_no_outline() {
+        assert!(Outline::parse("py", b"def charge():\n    return (1\n").is_none());
+    }
+}

@@ -1,0 +1,83 @@
+//! Which results an exploration has taken from earlier ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::text::short_list;
+use rehearsal_manifest::sample::action_of;
+use serde::{Deserialize, Serialize};
+
+use crate::model::point::Load;
+
+/// A kind of message. See [`TestCase::kind`](crate::TestCase::kind).
+pub type Kind = Option<String>;
+
+/// The kinds whose saved results are used, and the reasons why the others run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reuse {
+    pub kinds: BTreeSet<Kind>,
+    /// The kinds that run although there are saved results, under the description of each cause.
+    pub reruns: BTreeMap<String, BTreeSet<Kind>>,
+    /// The kinds that are new, or that depend on something that has changed. They are tested first.
+    pub changed: BTreeSet<Kind>,
+}
+
+impl Reuse {
+    /// Returns whether the runs of `load` are reused. A race of two kinds needs both.
+    pub fn covers(&self, load: &Load) -> bool {
+        self.kinds.contains(&load.kind)
+            && (load.against.is_none() || self.kinds.contains(&load.against))
+    }
+
+    /// Makes `kind` run for the given `cause`.
+    pub fn rerun(&mut self, kind: &Kind, cause: String) {
+        self.kinds.remove(kind);
+        self.reruns.entry(cause).or_default().insert(kind.clone());
+    }
+
+    /// Returns labeled lines. Unless they are `in_full`, long lists are shortened.
+    pub fn facts(&self, in_full: bool) -> Vec<(&'static str, String)> {
+        let list = |kinds: &BTreeSet<Kind>| {
+            let names = kinds.iter().flatten();
+            let names: BTreeSet<_> = names.map(|kind| format!("`{}`", action_of(kind))).collect();
+            match (self.kinds.is_empty(), self.reruns.len()) {
+                (true, 1) | (false, 0) => "all tests".to_owned(),
+                _ if in_full => format!("the tests of {}", Vec::from_iter(names).join(", ")),
+                _ => format!("the tests of {}", short_list(names)),
+            }
+        };
+        let reused = (!self.kinds.is_empty()).then(|| {
+            let tests = list(&self.kinds);
+            format!("{tests}, from earlier runs (`--no-cache` runs them again)")
+        });
+        let reruns = self.reruns.iter();
+        let reruns = reruns.map(|(cause, kinds)| format!("{}, because {cause}", list(kinds)));
+        let reused = reused.into_iter().map(|text| ("reused", text));
+        reused.chain(reruns.map(|text| ("run again", text))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_each_job_once_with_the_cause_of_its_rerun() {
+        let [first, second, ship] = ["pay#1", "pay#2", "ship"].map(|name| Some(name.to_owned()));
+        let mut reuse = Reuse {
+            kinds: [first.clone(), second.clone(), ship.clone()].into(),
+            ..Reuse::default()
+        };
+        assert!(reuse.facts(false)[0].1.starts_with("all tests, from"));
+        for kind in [&first, &second] {
+            reuse.rerun(kind, "pay.py has changed".to_owned());
+        }
+        let facts = reuse.facts(false);
+        assert!(facts[0].1.starts_with("the tests of `ship`, from"));
+        assert_eq!(facts[1].1, "the tests of `pay`, because pay.py has changed");
+        reuse.rerun(&ship, "pay.py has changed".to_owned());
+        assert_eq!(
+            reuse.facts(false),
+            [("run again", "all tests, because pay.py has changed".to_owned())]
+        );
+    }
+}
