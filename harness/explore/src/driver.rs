@@ -14,17 +14,18 @@ use rehearsal_verdict::model::point::Load;
 use rehearsal_verdict::model::reuse::{Kind, Reuse};
 use rehearsal_verdict::plan::selection;
 use rehearsal_verdict::{
-    Analysis, Effort, Missing, Outcome, Recording, Request, TestCase, TestPlan, add_concurrent_runs, analyze, findings,
+    Analysis, Effort, Missing, Outcome, Recording, Request, TestCase, TestPlan,
+    add_concurrent_runs, analyze, findings,
 };
 
 use crate::error::ExploreError;
 use crate::exploration::Exploration;
 use crate::observe::control::loads;
-use crate::observe::recorder::{FirstRuns, Recorder, run_first_controls, run_jobs};
+use crate::observe::recorder::{FirstRuns, Recorder, SavedRecording, run_first_controls, run_jobs};
 use crate::results::{OutcomeLog, Outcomes, save_recording};
 use crate::run::tester::{Tested, Tester, run_concurrent};
 use crate::run::trial::{Inspection, Suspicion};
-use crate::saved::{self, Saved};
+use crate::saved::{self, Results, Saved};
 use crate::system::clock::now;
 use crate::system::deployment::Context;
 
@@ -100,10 +101,15 @@ fn run(
     let started = now();
     // A resumed run lacks the recordings of its earlier tests.
     let may_save = saved::is_allowed(request) && done.is_empty();
-    let mut saved = may_save.then(|| open_saved(environment, request, on_progress)).flatten();
+    let saved = may_save.then(|| Saved::open(environment, "explore", request));
+    let report = |error: &_| on_progress(Progress::NotSaved(error));
+    let mut saved = saved.and_then(|saved| saved.inspect_err(report).ok()?);
     let mut earlier = saved.as_mut().and_then(|saved| {
-        let loads = loads(environment.manifest(), request);
-        let loaded = saved.load(&loads.into_iter().map(|load| load.kind).collect());
+        let loads = loads(environment.manifest(), request).into_iter();
+        let loaded = saved.load(
+            &loads.map(|load| load.kind).collect(),
+            SavedRecording::parse,
+        );
         let warn = |error: &_| on_progress(Progress::UnusableCache(error));
         loaded.inspect_err(warn).ok()?
     });
@@ -120,7 +126,9 @@ fn run(
         )?;
         let (recording, prepared) = prepare(context, first, interrupt);
         // Kinds share the tests of common code, so a change to one kind can move tests to another.
-        let lacking = prepared.iter().flat_map(|(_, plan)| lacking_kinds(plan, &recording));
+        let lacking = prepared
+            .iter()
+            .flat_map(|(_, plan)| lacking_kinds(plan, &recording));
         let lacking: BTreeSet<Kind> = lacking.collect();
         let Some(earlier) = earlier.as_mut().filter(|_| !lacking.is_empty()) else {
             break (recording, prepared);
@@ -135,36 +143,38 @@ fn run(
             plan,
             control_time: now() - started,
         };
-        test(&recorder, &mut recording, planned, done, interrupt, on_progress)
+        test(
+            &recorder,
+            &mut recording,
+            planned,
+            done,
+            interrupt,
+            on_progress,
+        )
     });
     // Control runs that allow no test may do so under another `explore.ignore`.
     if matches!(exploration, Ok(_) | Err(ExploreError::Judge(_))) {
         save_recording(&recording)?;
     }
-    if let (Some(saved), Ok(exploration)) = (saved, &exploration) {
-        saved.restore_files(&exploration.outcomes, &request.directory);
+    if let (Some(saved), Ok(Exploration { plan, outcomes, .. })) = (saved, &exploration) {
+        saved.restore_files(outcomes, &request.directory);
+        let failed = outcomes.iter().filter(|outcome| outcome.mark.is_failure());
+        let results = Results {
+            json: recording.to_json(),
+            reused: &recording.reuse.kinds,
+            incomplete: saved::incomplete_kinds(plan, outcomes, request),
+            histories: failed
+                .filter_map(|outcome| outcome.history.as_deref())
+                .collect(),
+        };
         if !interrupt.is_raised()
-            && let Err(error) = saved.save(&recording, exploration)
+            && environment.check_disks().is_ok()
+            && let Err(error) = saved.save(&results)
         {
             on_progress(Progress::NotSaved(&error));
         }
     }
     exploration
-}
-
-fn open_saved(
-    environment: &Arc<Environment>,
-    request: &Request,
-    on_progress: &mut dyn FnMut(Progress<'_>),
-) -> Option<Saved> {
-    let saved = Saved::open(environment, request);
-    if environment.ignores_cache() {
-        // Without a cache there is nothing to discard.
-        let _ = saved.and_then(Saved::discard);
-        return None;
-    }
-    let report = |error: &_| on_progress(Progress::NotSaved(error));
-    saved.inspect_err(report).ok()
 }
 
 /// Plans the tests. The recording is worth saving even if the control runs allow none.

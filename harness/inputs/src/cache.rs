@@ -131,7 +131,10 @@ mod tests {
             let entry = File::open(cache.entry(name)).unwrap();
             entry.set_modified(written).unwrap();
         }
-        assert_eq!(cache.entries().unwrap(), ["a", "b"].map(|name| path.join(name)));
+        assert_eq!(
+            cache.entries().unwrap(),
+            ["a", "b"].map(|name| path.join(name))
+        );
         assert!(CacheDirectory::clear(&path).unwrap().is_empty());
         cache.lock.unlock().unwrap();
         assert_eq!(

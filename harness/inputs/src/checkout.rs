@@ -21,7 +21,14 @@ const MAX_RELOCATED_LEN: u64 = 64 * 1024;
 const MAX_READ_LEN: u64 = 512 * 1024 * 1024;
 /// The extensions of the entries that Python's imports and its search for packages can find.
 const MODULES: [&str; 8] = [
-    "py", "pyc", "so", "pth", "egg", "egg-link", "egg-info", "dist-info",
+    "py",
+    "pyc",
+    "so",
+    "pth",
+    "egg",
+    "egg-link",
+    "egg-info",
+    "dist-info",
 ];
 
 /// Returns whether `path` is in a directory that no result depends on, such as the cache of a tool.

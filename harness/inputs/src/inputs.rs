@@ -116,8 +116,11 @@ impl Inputs {
         for (path, note) in relevant(notes, run, checkout.root().to_owned()) {
             let shared = self.files.get(&path);
             if let Some(Fingerprint::Source(startup)) = shared
-                && Source::read(&path, note, checkout)
-                    .is_some_and(|own| own.bodies.keys().all(|key| startup.bodies.contains_key(key)))
+                && Source::read(&path, note, checkout).is_some_and(|own| {
+                    own.bodies
+                        .keys()
+                        .all(|key| startup.bodies.contains_key(key))
+                })
             {
                 continue;
             }
@@ -256,7 +259,8 @@ impl Source {
         };
         // Another module may import a plain function, so each must stay.
         let mut plain = self.plain.iter();
-        if outline.top != self.top || plain.any(|(name, old)| outline.plain.get(name) != Some(old)) {
+        if outline.top != self.top || plain.any(|(name, old)| outline.plain.get(name) != Some(old))
+        {
             return Some(Change::TopLevel(path.to_owned()));
         }
         let (key, _) = self.bodies.iter().find(|(key, old)| {
@@ -277,7 +281,8 @@ mod tests {
 
     use super::*;
 
-    const JOBS: &str = "LIMIT = 1\ndef setup():\n    a\ndef charge():\n    b\ndef unused():\n    c\n";
+    const JOBS: &str =
+        "LIMIT = 1\ndef setup():\n    a\ndef charge():\n    b\ndef unused():\n    c\n";
 
     fn project() -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
@@ -349,17 +354,33 @@ mod tests {
             ("out", ["c\n", "d\n"], ["same", "same"]),
             ("the-run-id.pem", ["", ""], ["same", "same"]),
             ("jobs.py", ["  b", "  d"], ["edited", whole]),
-            ("jobs.py", ["def unused", "def new():\n    d\ndef unused"], ["edited", whole]),
-            ("jobs.py", ["  a", "  d"], ["`setup` in jobs.py has changed", whole]),
+            (
+                "jobs.py",
+                ["def unused", "def new():\n    d\ndef unused"],
+                ["edited", whole],
+            ),
+            (
+                "jobs.py",
+                ["  a", "  d"],
+                ["`setup` in jobs.py has changed", whole],
+            ),
             ("jobs.py", ["= 1", "= 2"], [top, whole]),
             ("jobs.py", ["unused", "renamed"], [top, whole]),
             ("jobs.py", ["  c", "  (c"], [whole, whole]),
-            ("untraced.py", ["  c", "  d"], ["untraced.py has changed", "same"]),
+            (
+                "untraced.py",
+                ["  c", "  d"],
+                ["untraced.py has changed", "same"],
+            ),
             ("lazy.py", ["  c", "  d"], ["same", "lazy.py has changed"]),
             ("mail.txt", ["", ""], ["same", "mail.txt is new"]),
             ("local.py", ["", ""], ["local.py is new", "same"]),
             ("json/__init__.py", ["", ""], ["json is new", "same"]),
-            ("migrations/2.sql", ["", ""], ["migrations/2.sql is new", "same"]),
+            (
+                "migrations/2.sql",
+                ["", ""],
+                ["migrations/2.sql is new", "same"],
+            ),
         ] {
             let root = project();
             let recorded = record(root.path());

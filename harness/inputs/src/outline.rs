@@ -170,7 +170,8 @@ fn body_of(grammar: &Grammar, node: Node<'_>) -> Option<Range<usize>> {
 /// Removes the plain functions from `statements`, and returns the digests of their signatures.
 fn take_plain(statements: &mut Vec<Statement<'_>>) -> BTreeMap<String, String> {
     let mut mentions: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
-    let is_separator = |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'_';
+    let is_separator =
+        |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'_';
     for statement in &*statements {
         // A parameter may have the name of another function.
         let words = statement.function.map_or_else(
@@ -242,7 +243,11 @@ def helper(count=1):
             ("import mail", "# coding: latin-1\nimport mail", true),
             ("retries=1", "retries=2", true),
             ("def charge(order)", "def charge(order, force)", true),
-            ("return 2", "return 2\n    def delete(self):\n        pass", true),
+            (
+                "return 2",
+                "return 2\n    def delete(self):\n        pass",
+                true,
+            ),
             ("return 2", "return 2\n    strict = True", true),
             ("return 3", "return 3\nLIMIT = 5", true),
             ("class Order", &new_function("@task\ndef fresh()"), true),
@@ -257,7 +262,12 @@ def helper(count=1):
     #[test]
     fn no_function_is_plain_beside_a_wildcard_import() {
         let source = PYTHON.replace("import mail", "from mail import *");
-        assert!(Outline::parse("py", source.as_bytes()).unwrap().plain.is_empty());
+        assert!(
+            Outline::parse("py", source.as_bytes())
+                .unwrap()
+                .plain
+                .is_empty()
+        );
     }
 
     #[test]
@@ -289,7 +299,8 @@ def helper(count=1):
 
     #[test]
     fn javascript_has_functions_in_expressions() {
-        let source = "const limit = 3;\nnew Worker('q', async (job) => charge(job), { attempts: 1 });\n";
+        let source =
+            "const limit = 3;\nnew Worker('q', async (job) => charge(job), { attempts: 1 });\n";
         for (old, new, is_changed) in [
             ("charge(job)", "{ refund(job); }", false),
             ("const limit", "function fresh() {}\nconst limit", false),

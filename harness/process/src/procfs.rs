@@ -134,6 +134,24 @@ pub fn program(pid: Pid) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
+/// Returns the time that each thread of `process` has run and has waited for a CPU, by the thread's ID. It is
+/// empty if the kernel does not report them.
+pub fn thread_times(process: Pid) -> Vec<(u32, [std::time::Duration; 2])> {
+    let read = |thread: fs::DirEntry| {
+        let id = thread.file_name().to_str()?.parse().ok()?;
+        let schedstat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        let mut fields = schedstat.split_ascii_whitespace();
+        let mut next = || {
+            Some(std::time::Duration::from_nanos(
+                fields.next()?.parse().ok()?,
+            ))
+        };
+        Some((id, [next()?, next()?]))
+    };
+    let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter();
+    threads.flatten().flatten().filter_map(read).collect()
+}
+
 /// Returns a process and its descendants, parents first.
 pub fn tree(root: Pid) -> Vec<Pid> {
     let running = processes();

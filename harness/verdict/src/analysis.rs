@@ -130,7 +130,9 @@ pub fn analyze(manifest: &Arc<Manifest>, recording: &Recording) -> Result<Analys
     let mut behavior = Behavior::new(manifest, recording, baseline)?;
     let lacking = add_concurrent_runs(&mut behavior, recording)?;
     if !lacking.is_empty() {
-        return Ok(Analysis::lacking(lacking.into_iter().map(Missing::Concurrent)));
+        return Ok(Analysis::lacking(
+            lacking.into_iter().map(Missing::Concurrent),
+        ));
     }
     let mut plan = behavior.plan(&recording.file_access)?;
     behavior.baseline.apply_further_controls();

@@ -294,8 +294,9 @@ fn replay_round(
                 .effects
                 .as_ref()
                 .map_or_else(String::as_str, |_| "works");
+            let reused = if replay.is_reused { " (reused)" } else { "" };
             console.print(&format!(
-                "[{:>3}/{}] {}: {result}\n",
+                "[{:>3}/{}] {}{reused}: {result}\n",
                 replays.len() + 1,
                 names.len(),
                 replay.name

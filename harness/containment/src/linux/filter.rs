@@ -100,7 +100,11 @@ pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock
         // libc makes these calls for `fstat`, which names no file.
         let is_open_file = |flags| When::HasBits(flags, libc::AT_EMPTY_PATH);
         rules.extend([
-            (libc::SYS_newfstatat, is_open_file(3), libc::SECCOMP_RET_ALLOW),
+            (
+                libc::SYS_newfstatat,
+                is_open_file(3),
+                libc::SECCOMP_RET_ALLOW,
+            ),
             (libc::SYS_statx, is_open_file(2), libc::SECCOMP_RET_ALLOW),
         ]);
         rules.extend(

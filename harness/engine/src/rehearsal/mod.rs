@@ -782,6 +782,14 @@ impl Rehearsal {
         self.coordinator.faults().deactivate(fault);
     }
 
+    /// Returns the CPU time of each thread of the running host processes, by its ID.
+    pub fn cpu_times(&self) -> impl Iterator<Item = (u32, std::time::Duration)> + use<> {
+        use rehearsal_process::procfs;
+        let processes = self.processes.ids().into_iter().flat_map(procfs::tree);
+        let threads = processes.flat_map(procfs::thread_times);
+        threads.map(|(id, [running, _])| (id, running))
+    }
+
     /// Returns the running incarnations of all roles.
     pub fn incarnations(&self) -> Vec<Incarnation> {
         let roles = self.manifest.processes.keys();

@@ -27,7 +27,6 @@ use rehearsal_core::ids::Incarnation;
 use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_manifest::Manifest;
 use rehearsal_run::scheduler::on_new_thread;
-use rehearsal_verdict::{FaultKind, Request};
 use rehearsal_verdict::compare::State;
 use rehearsal_verdict::model::kinds::{job_of, kinds};
 use rehearsal_verdict::model::point::Load;
@@ -35,6 +34,7 @@ use rehearsal_verdict::model::routine::{ProcessCalls, Routine};
 use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Purpose, Variant};
 use rehearsal_verdict::timing::activity::is_started_up;
 use rehearsal_verdict::timing::finish::{Pace, TICK, poll_interval};
+use rehearsal_verdict::{FaultKind, Request};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::ExploreError;
@@ -64,7 +64,12 @@ pub(crate) async fn run_controls(
     // A sample can fail to load, which must not take the idle runs with it.
     let first = loads.iter().take(1).filter(|load| !load.is_sample());
     let first_setups = first.flat_map(|load| first_runs(context, load).map(|run| Setup::of(&run)));
-    let mut deployments = start_all(context, setups.into_iter().chain(first_setups)).await?;
+    let mut deployments = start_all(
+        context,
+        Part::Controls,
+        setups.into_iter().chain(first_setups),
+    )
+    .await?;
     let controls = observe(context, routine, loads, &mut deployments).await;
     let ending = deployments
         .into_iter()

@@ -18,6 +18,7 @@ use crate::error::ExploreError;
 use crate::observe::serial::{Setup, end_all, start_all, submit_all};
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment};
+use crate::system::timings::Part;
 
 /// The search for late work lasts this long even without a sign of any, because a job can wait in a
 /// table that is not declared as a queue. Sweepers that expire finished work come later than this.
@@ -107,7 +108,7 @@ impl Pair {
         let runs = first_runs(context, load);
         let deployments = match started {
             Some(deployments) => deployments,
-            None => start_all(context, runs.iter().map(Setup::of)).await?,
+            None => start_all(context, Part::Controls, runs.iter().map(Setup::of)).await?,
         };
         let began = deployments[0].now();
         let record_length = || {
@@ -158,7 +159,7 @@ impl Pair {
             run.late
                 .extend(late.clone().map(|late| (load.kind.clone(), late)));
         }
-        let deployments = start_all(context, runs.iter().map(Setup::of)).await?;
+        let deployments = start_all(context, Part::Controls, runs.iter().map(Setup::of)).await?;
         let results = submit_all(&deployments, &runs).await;
         end_all(context.manifest(), deployments, results).await
     }

@@ -56,6 +56,30 @@ pub(crate) struct FirstRuns {
     pub(crate) afterward: Vec<AnsweredCall>,
 }
 
+/// The recording of an earlier run. An attempt at the first controls takes it apart, so a second attempt has
+/// to parse it again.
+#[derive(Clone)]
+pub(crate) struct SavedRecording {
+    json: Arc<str>,
+    parsed: Arc<Mutex<Option<Recording>>>,
+}
+
+impl SavedRecording {
+    pub(crate) fn parse(json: &str) -> std::io::Result<Self> {
+        let recording = Recording::from_json(json).map_err(std::io::Error::other)?;
+        Ok(Self {
+            json: json.into(),
+            parsed: Arc::new(Mutex::new(Some(recording))),
+        })
+    }
+
+    fn take(&self) -> Recording {
+        let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
+        let parse = || Recording::from_json(&self.json).expect("it was parsed before");
+        parsed.take().unwrap_or_else(parse)
+    }
+}
+
 impl Recorder {
     /// Adapts the waits of `context` to what the first controls have shown.
     pub(crate) fn new(
@@ -203,7 +227,7 @@ pub(crate) fn new_context(
         },
         snapshots: (may_hurry && may_fork)
             .then(|| std::array::from_fn(|_| Arc::new(environment.snapshots()))),
-        timings: Timings::default(),
+        timings: Timings::new(request.measures_cpu),
         housekeeping: Arc::default(),
         has_no_sweeper: false,
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
@@ -219,7 +243,7 @@ pub(crate) fn run_first_controls(
     environment: &Arc<Environment>,
     request: &Request,
     file_logs: Option<&FileLogs>,
-    earlier: Option<&Earlier>,
+    earlier: Option<&Earlier<SavedRecording>>,
     interrupt: &Interrupt,
     on_repeat: &mut dyn FnMut(),
 ) -> Result<(Context, FirstRuns), ExploreError> {
@@ -256,7 +280,7 @@ pub(crate) fn run_first_controls(
 fn attempt(
     context: &Context,
     sender: watch::Sender<Arc<Routine>>,
-    earlier: Option<Earlier>,
+    earlier: Option<Earlier<SavedRecording>>,
     interrupt: &Interrupt,
 ) -> Result<Result<FirstRuns, ExploreError>, ExploreError> {
     let mut loads = loads(context.manifest(), &context.request);
@@ -271,7 +295,7 @@ fn attempt(
     let context = context.clone();
     let job = move |slot: &Slot| {
         slot.block_on(async {
-            let saved = earlier.map(|earlier| (earlier.recording(), earlier));
+            let saved = earlier.map(|earlier| (earlier.results.take(), earlier));
             let controls = match &saved {
                 Some((saved, earlier)) if loads.is_empty() && !earlier.is_edited => Controls {
                     recorded: saved.first.without_loads(),

@@ -16,14 +16,19 @@ use rehearsal_verdict::model::point::Load;
 use rehearsal_verdict::model::trace::{GeneratedNames, Span, Trace};
 use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Serial, Variant};
 use rehearsal_verdict::{JudgeError, Request};
+use serde::{Deserialize, Serialize};
 
 use crate::error::ExploreError;
 use crate::observe::control::run_controls;
 use crate::observe::recorder::{new_context, run_jobs};
 use crate::observe::serial::{Setup, end_all, start_all, submit_all};
+use crate::saved::{Results, Saved};
 use crate::system::deployment::Context;
+use crate::system::file_logs::FileLogs;
+use crate::system::timings::Part;
 
 /// What one sample has done on the real deployment.
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Replay {
     /// The name of the sample.
     pub name: String,
@@ -33,13 +38,35 @@ pub struct Replay {
     /// The directories in which it has changed files, as addresses.
     pub directories: BTreeSet<String>,
     /// Its requests that no route of a stub answers.
+    #[serde(skip)]
     pub requests: Vec<RecordedCall>,
     /// Whether it has used an address or a route that the manifest may lack.
     pub may_need_stub: bool,
+    /// Whether another replay would give the same result, as long as nothing changes.
+    is_certain: bool,
+    /// Whether this is the result of an earlier harvest.
+    #[serde(skip)]
+    pub is_reused: bool,
+}
+
+/// The results that a later harvest can reuse.
+#[derive(Default, Serialize, Deserialize)]
+struct Replays {
+    registered_jobs: BTreeSet<String>,
+    replays: Vec<Replay>,
+}
+
+impl Replays {
+    fn parse(json: &str) -> std::io::Result<Self> {
+        Ok(serde_json::from_str(json)?)
+    }
 }
 
 /// Replays the samples with these `names` in parallel, and passes each result to `on_replay`. Returns
 /// all job types of the application, or none if they are unknown.
+///
+/// A sample keeps its saved result if nothing that it depends on has changed. A cache that cannot be used
+/// only costs time here, and `explore` reports why.
 ///
 /// # Errors
 /// If the system does not start, or the run is interrupted.
@@ -50,7 +77,66 @@ pub fn replay(
     interrupt: &Interrupt,
     on_replay: &mut dyn FnMut(Replay),
 ) -> Result<BTreeSet<String>, ExploreError> {
-    let (context, routine) = new_context(environment, request, request.fork);
+    let mut saved = Saved::open(environment, "harvest", request).ok().flatten();
+    let kinds = names.iter().cloned().map(Some).collect();
+    let earlier = saved
+        .as_mut()
+        .and_then(|saved| saved.load(&kinds, Replays::parse).ok()?);
+    let is_edited = earlier.as_ref().is_none_or(|earlier| earlier.is_edited);
+    let (mut all, reused) = earlier
+        .map(|earlier| (earlier.results, earlier.reuse.kinds))
+        .unwrap_or_default();
+    let is_reused = |name: &String| reused.contains(&Some(name.clone()));
+    all.replays.retain(|replay| is_reused(&replay.name));
+    for replay in &all.replays {
+        on_replay(Replay {
+            is_reused: true,
+            ..replay.clone()
+        });
+    }
+    let names: Vec<String> = names
+        .iter()
+        .filter(|name| !is_reused(name))
+        .cloned()
+        .collect();
+    if is_edited || !names.is_empty() {
+        let logs = saved.as_ref().map(|saved| saved.logs.clone());
+        let mut on_replay = |replay: Replay| {
+            all.replays.push(replay.clone());
+            on_replay(replay);
+        };
+        let jobs = replay_live(
+            environment,
+            request,
+            logs,
+            &names,
+            interrupt,
+            &mut on_replay,
+        )?;
+        all.registered_jobs = jobs;
+    }
+    if let Some(saved) = saved {
+        let uncertain = all.replays.iter().filter(|replay| !replay.is_certain);
+        let _ = saved.save(&Results {
+            json: serde_json::to_string(&all).expect("a replay is always serializable"),
+            reused: &reused,
+            incomplete: uncertain.map(|replay| Some(replay.name.clone())).collect(),
+            histories: Vec::new(),
+        });
+    }
+    Ok(all.registered_jobs)
+}
+
+fn replay_live(
+    environment: &Arc<Environment>,
+    request: &Request,
+    file_logs: Option<FileLogs>,
+    names: &[String],
+    interrupt: &Interrupt,
+    on_replay: &mut dyn FnMut(Replay),
+) -> Result<BTreeSet<String>, ExploreError> {
+    let (mut context, routine) = new_context(environment, request, request.fork);
+    context.file_logs = file_logs;
     let idle_context = context.clone();
     let observe_idle = move |slot: &Slot| slot.block_on(run_controls(&idle_context, &routine, &[]));
     let controls = run_jobs(vec![observe_idle], interrupt)?
@@ -87,7 +173,7 @@ async fn replay_one(context: &Context, name: String, controls: &FirstControls) -
         let run = Serial::new(&load, Variant::FIRST, manifest.limits.observe);
         let mut setup = Setup::of(&run);
         setup.is_recorded = true;
-        let deployments = start_all(context, std::iter::once(setup)).await?;
+        let deployments = start_all(context, Part::Controls, std::iter::once(setup)).await?;
         let results = submit_all(&deployments, &[run]).await;
         requests = deployments[0].rehearsal().recording().0;
         let runs = end_all(manifest, deployments, results).await?;
@@ -103,13 +189,16 @@ async fn replay_one(context: &Context, name: String, controls: &FirstControls) -
         .flat_map(|runs| effects_of(manifest, controls, &runs[0]));
     let changed: BTreeSet<String> = changed.collect();
     let files = changed.iter().filter(|address| is_file_address(address));
+    let may_need_stub =
+        rehearsed.as_ref().is_err_and(JudgeError::is_harness_error) || !requests.is_empty();
     Replay {
         name,
+        is_certain: !may_need_stub && rehearsed.as_ref().err().is_none_or(JudgeError::is_certain),
+        is_reused: false,
         directories: files
             .filter_map(|address| Some(address.rsplit_once('/')?.0.to_owned()))
             .collect(),
-        may_need_stub: rehearsed.as_ref().is_err_and(JudgeError::is_harness_error)
-            || !requests.is_empty(),
+        may_need_stub,
         effects: rehearsed
             .map_err(|error| error.describe_for_sample())
             .and_then(|runs| effects(context, &runs[0], &changed)),

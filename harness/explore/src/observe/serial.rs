@@ -74,7 +74,7 @@ pub(crate) async fn run_serial(
     runs: &[Serial],
 ) -> Result<Vec<FaultFree>, ExploreError> {
     let _timer = context.timings.begin(Part::FurtherControls);
-    let deployments = start_all(context, runs.iter().map(Setup::of)).await?;
+    let deployments = start_all(context, Part::FurtherControls, runs.iter().map(Setup::of)).await?;
     let results = submit_all(&deployments, runs).await;
     end_all(context.manifest(), deployments, results).await
 }
@@ -104,7 +104,7 @@ pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<V
     let mut setup = Setup::of(run);
     setup.name = setup.name.replace("fault-free", "source-lines");
     setup.has_stacks = true;
-    let deployment = start_all(context, std::iter::once(setup))
+    let deployment = start_all(context, Part::SourceLines, std::iter::once(setup))
         .await
         .ok()?
         .pop()?;
@@ -415,7 +415,7 @@ impl Client<'_> {
     }
 }
 
-async fn start(context: &Context, setup: &Setup) -> Result<Deployment, RehearsalError> {
+async fn start(context: &Context, part: Part, setup: &Setup) -> Result<Deployment, RehearsalError> {
     let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
     plan.set_delivery_order(DeliveryOrder::Serial);
     // This is the restart run. It has no workload, so no expected state comes from it.
@@ -433,7 +433,7 @@ async fn start(context: &Context, setup: &Setup) -> Result<Deployment, Rehearsal
     }
     let title = format!("control run {}", setup.name);
     context
-        .start(&setup.name, &title, &plan, &setup.load)
+        .start(part, &setup.name, &title, &plan, &setup.load)
         .await
         .map(Deployment::into_control)
 }
@@ -441,11 +441,12 @@ async fn start(context: &Context, setup: &Setup) -> Result<Deployment, Rehearsal
 /// Starts all deployments, or none.
 pub(crate) async fn start_all(
     context: &Context,
+    part: Part,
     setups: impl Iterator<Item = Setup>,
 ) -> Result<Vec<Deployment>, RehearsalError> {
     let starting = setups.map(async |setup| {
         let _core = context.starts.admit(|| context.has_forked()).await;
-        start(context, &setup).await
+        start(context, part, &setup).await
     });
     let mut deployments = Vec::new();
     let mut failure = None;

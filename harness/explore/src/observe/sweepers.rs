@@ -26,7 +26,9 @@ pub(crate) async fn rule_out(context: &Context, workload: &Workload, flow: &Flow
     let run = workload.serial(&[1], Variant::FIRST);
     let mut setup = Setup::of(&run);
     "sweepers".clone_into(&mut setup.name);
-    let Ok(mut deployments) = start_all(&context, std::iter::once(setup)).await else {
+    let Ok(mut deployments) =
+        start_all(&context, Part::CarefulHorizon, std::iter::once(setup)).await
+    else {
         return false;
     };
     let has_worked = submit_all(&deployments, &[run]).await.is_ok();

@@ -193,7 +193,10 @@ impl<'a> Trial<'a> {
             _ => None,
         };
         let timer = self.context.timings.begin(Part::Start);
-        let deployment = self.context.start(&self.name, &title, &plan, load).await?;
+        let deployment = self
+            .context
+            .start(Part::Start, &self.name, &title, &plan, load)
+            .await?;
         while !deployment.activity(|activity| activity.starting().is_empty()) {
             deployment.pass(2 * TICK).await;
         }
@@ -267,7 +270,7 @@ impl<'a> Trial<'a> {
         chance: Chance,
         observed: &Observed,
     ) -> Result<Option<SecondRun>, RehearsalError> {
-        let _timer = self.context.timings.begin(Part::Settle);
+        let _timer = deployment.begin_part(&self.context.timings, Part::Settle);
         let pace = self.judge.workload.pace;
         if let Chance::NextRun { interval, .. } = chance {
             let remaining = (observed.submitted + interval) - deployment.now();
@@ -311,7 +314,7 @@ impl<'a> Trial<'a> {
         with_follow_up: Option<&'a Workload>,
     ) -> Result<Observed, RehearsalError> {
         let rehearsal = deployment.rehearsal();
-        let timer = self.context.timings.begin(Part::Fault);
+        let timer = deployment.begin_part(&self.context.timings, Part::Fault);
         let injector = FaultPhase {
             deployment,
             slot,
@@ -515,7 +518,7 @@ impl<'a> Trial<'a> {
         start: &Start,
         is_forgotten: impl Fn() -> bool,
     ) -> Result<Recovery<'a>, RehearsalError> {
-        let timer = self.context.timings.begin(Part::Settle);
+        let timer = deployment.begin_part(&self.context.timings, Part::Settle);
         let initial = &start.initial;
         let mut final_state = None;
         // After a long silence: the work that is still pending, which is left to the second phase.
@@ -644,11 +647,14 @@ impl<'a> Trial<'a> {
             return Ok(());
         };
         let timings = &self.context.timings;
-        let _timer = timings.begin(match (age, self.context.stride) {
-            (Age::Late, _) => Part::Watch,
-            (Age::Horizon, Stride::Fast) => Part::Horizon,
-            (Age::Horizon, Stride::Careful) => Part::CarefulHorizon,
-        });
+        let _timer = deployment.begin_part(
+            timings,
+            match (age, self.context.stride) {
+                (Age::Late, _) => Part::Watch,
+                (Age::Horizon, Stride::Fast) => Part::Horizon,
+                (Age::Horizon, Stride::Careful) => Part::CarefulHorizon,
+            },
+        );
         let awaits_recovery = age == Age::Horizon
             && self.ask(deployment, recovery, start, |standing| {
                 if let Some(test) = self.judge.test {

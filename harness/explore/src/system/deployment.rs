@@ -38,7 +38,7 @@ use crate::system::clock::{now, sleep, wall_time};
 use crate::system::file_logs::FileLogs;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
-use crate::system::timings::Timings;
+use crate::system::timings::{CpuMeter, Part, Timer, Timings};
 
 /// How long the client waits before it submits a rejected message again. Without a delay, its
 /// retries would fill the history while the server restarts.
@@ -140,9 +140,10 @@ impl Context {
         }
     }
 
-    /// Starts a deployment that writes its files to the subdirectory `name`.
+    /// Starts a deployment that writes its files to the subdirectory `name`. Its CPU time belongs to `part`.
     pub(crate) async fn start(
         &self,
+        part: Part,
         name: &str,
         title: &str,
         plan: &Plan,
@@ -187,6 +188,7 @@ impl Context {
             refusals: RefCell::default(),
             calls: RefCell::default(),
             hang: Notify::new(),
+            meter: CpuMeter::new(&self.timings, part),
         })
     }
 }
@@ -255,6 +257,7 @@ pub(crate) struct Deployment {
     calls: RefCell<Calls>,
     /// Tells the open submissions about [`Self::abandon`].
     hang: Notify,
+    meter: CpuMeter,
 }
 
 /// The record of a rehearsal that has ended.
@@ -276,6 +279,12 @@ impl Deployment {
             is_control: true,
             ..self
         }
+    }
+
+    /// Begins another part of a test.
+    pub(crate) fn begin_part<'t>(&self, timings: &'t Timings, part: Part) -> Timer<'t> {
+        self.meter.switch(part, || self.rehearsal.cpu_times());
+        timings.begin(part)
     }
 
     pub(crate) fn rehearsal(&self) -> &Rehearsal {
@@ -763,6 +772,11 @@ impl Deployment {
         // Both are read before the shutdown, whose kills would look like part of the test.
         let calls = self.calls().answered.clone();
         let entries = self.rehearsal.history().entries();
+        self.meter.switch(Part::Stop, || self.rehearsal.cpu_times());
+        let starts = entries.iter().filter(|entry| {
+            matches!(&entry.event, Event::Started { incarnation, .. } if self.manifest().processes.contains_key(&incarnation.role))
+        });
+        self.meter.add_starts(starts.count());
         self.rehearsal.conclude(conclusion, problems);
         self.rehearsal.end().await;
         // A timeline leaves out the calls that belong to no known message, unless they are cited.

@@ -1,6 +1,6 @@
 //! Where each deployment notes the files that it uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_inputs::FileLog;
@@ -17,8 +17,8 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
-    pub(crate) fn kinds(&self) -> impl Iterator<Item = Kind> {
-        std::iter::once(self.kind.clone()).chain(self.against.clone().map(Some))
+    pub(crate) fn is_among(&self, kinds: &BTreeSet<Kind>) -> bool {
+        kinds.contains(&self.kind) && (self.against.is_none() || kinds.contains(&self.against))
     }
 }
 
@@ -38,10 +38,12 @@ impl FileLogs {
             against: load.against.clone(),
         });
         let mut begun = self.begun();
-        let log = begun.entry(subject).or_insert_with_key(|subject| match subject {
-            Some(_) => self.startup.branch(),
-            None => self.startup.clone(),
-        });
+        let log = begun
+            .entry(subject)
+            .or_insert_with_key(|subject| match subject {
+                Some(_) => self.startup.branch(),
+                None => self.startup.clone(),
+            });
         log.clone()
     }
 
@@ -56,7 +58,8 @@ impl FileLogs {
 
     pub(crate) fn workloads(&self) -> Vec<(Subject, FileLog)> {
         let all = self.begun().clone().into_iter();
-        all.filter_map(|(subject, log)| Some((subject?, log))).collect()
+        all.filter_map(|(subject, log)| Some((subject?, log)))
+            .collect()
     }
 
     fn begun(&self) -> MutexGuard<'_, BTreeMap<Option<Subject>, FileLog>> {

@@ -148,7 +148,10 @@ impl Manifest {
     /// Returns a text that changes with the manifest, its presets and its variables, but not
     /// with its samples. It has secrets, so keep only a digest of it.
     pub fn fingerprint(&self) -> String {
-        format!("{:?}", (self.text_digest, self.saved.presets(), &self.env_values))
+        format!(
+            "{:?}",
+            (self.text_digest, self.saved.presets(), &self.env_values)
+        )
     }
 
     /// Returns whether one instance of `role` may run several jobs at once.

@@ -102,19 +102,9 @@ impl Activity {
 
 /// Returns [`Activity::cpu_times`] for `processes`. It is empty if the kernel does not report them.
 fn cpu_times(processes: impl IntoIterator<Item = Pid>) -> BTreeMap<u32, Duration> {
-    let thread_time = |thread: fs::DirEntry| {
-        let id = thread.file_name().to_str()?.parse().ok()?;
-        let schedstat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
-        let mut fields = schedstat.split_ascii_whitespace();
-        let mut next = || fields.next()?.parse::<u64>().ok();
-        Some((id, Duration::from_nanos(next()? + next()?)))
-    };
-    processes
-        .into_iter()
-        .filter_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok())
-        .flatten()
-        .filter_map(|thread| thread_time(thread.ok()?))
-        .collect()
+    let threads = processes.into_iter().flat_map(procfs::thread_times);
+    let times = threads.map(|(id, [running, waiting])| (id, running + waiting));
+    times.collect()
 }
 
 #[cfg(test)]

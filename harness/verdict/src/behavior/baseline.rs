@@ -11,7 +11,6 @@ use rehearsal_core::state::is_file_address;
 use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{Dependency, Manifest, nearest};
-use rehearsal_run::Exit;
 
 use crate::behavior::workload::{Derived, Inputs, Workload, expected};
 use crate::compare::{Expected, FileBookkeeping, Filter, State};
@@ -25,7 +24,8 @@ use crate::model::point::Load;
 use crate::model::trace::GeneratedNames;
 use crate::recording::Recording;
 use crate::recording::control::{
-    Control, ControlId, FaultFree, FirstControls, FurtherControls, Purpose, Serial, Unavailable, Variant,
+    Control, ControlId, FaultFree, FirstControls, FurtherControls, Purpose, Serial, Unavailable,
+    Variant,
 };
 
 pub struct Baseline {
@@ -59,7 +59,10 @@ impl Baseline {
         };
         check_ignored(manifest, &first.state)?;
         let libraries = libraries(manifest);
-        let calls: Vec<_> = loads.values().flat_map(|runs| runs[0].calls.clone()).collect();
+        let calls: Vec<_> = loads
+            .values()
+            .flat_map(|runs| runs[0].calls.clone())
+            .collect();
         let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &calls);
         let ignore = ignored(manifest, &queue_bookkeeping);
         let actions = loads.iter().filter(|(load, _)| !load.is_sample());
@@ -81,7 +84,9 @@ impl Baseline {
             };
             let files = file_bookkeeping(manifest, controls, loads.values().copied());
             let filter_for = |worked: &[&State]| {
-                let FirstControls { idle, restarted, .. } = controls;
+                let FirstControls {
+                    idle, restarted, ..
+                } = controls;
                 Arc::new(Filter::new(&ignore, files.clone(), idle, restarted, worked))
             };
             let shared = LazyCell::new(|| filter_for(&worked));
@@ -374,8 +379,7 @@ fn skipped(manifest: &Manifest, failed: &[(Load, JudgeError)]) -> Vec<SkippedSam
         name: kind_name(manifest, load),
         job: job_of(manifest, load.kind.as_ref()).cloned(),
         reason: error.describe_for_sample(),
-        is_certain: matches!(error, JudgeError::JobFails { .. } | JudgeError::NoEffect(_))
-            || error.exit() == Exit::Failed,
+        is_certain: error.is_certain(),
     });
     samples.collect()
 }

@@ -22,6 +22,7 @@ pub(crate) use self::expected::Expected;
 pub(crate) use self::files::FileBookkeeping;
 pub(crate) use self::filter::{Filter, covers};
 pub use self::item::State;
+pub use self::pattern::parse_time;
 
 /// The name of the store with the requests that the system has refused in a race.
 pub const REPLIES: &str = "(replies)";

@@ -71,8 +71,9 @@ pub fn of_judgment(
 ) -> Outcome {
     let mark = result.assessment.mark();
     let has_passed = mark == Mark::Survived;
-    let is_missed =
-        mark == Mark::Unreached && !result.is_reached && must_be_reached(test, behavior.scope().routine);
+    let is_missed = mark == Mark::Unreached
+        && !result.is_reached
+        && must_be_reached(test, behavior.scope().routine);
     let mut notes = result.notes;
     let substitute = attempt.substitute.as_ref();
     notes.extend(substitute.and_then(|point| substitution_note(test, point)));

@@ -206,6 +206,11 @@ impl JudgeError {
     pub fn is_harness_error(&self) -> bool {
         self.exit() == Exit::HarnessError
     }
+
+    /// Returns whether a job has failed or done nothing, which is no matter of chance or of the machine's load.
+    pub fn is_certain(&self) -> bool {
+        matches!(self, Self::JobFails { .. } | Self::NoEffect(_)) || self.exit() == Exit::Failed
+    }
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub struct SkippedSample {
     pub name: String,
     pub job: Option<String>,
     pub reason: String,
-    /// Whether the job has failed or done nothing, which is no matter of chance or of the machine's load.
+    /// See [`JudgeError::is_certain`](crate::JudgeError::is_certain).
     pub is_certain: bool,
 }
 

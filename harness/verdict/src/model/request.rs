@@ -52,6 +52,9 @@ pub struct Request {
     /// Whether to keep the deployment of `point` running until the run is interrupted.
     #[serde(skip)]
     pub inspect: bool,
+    /// Whether to measure the CPU time of the processes, which takes some itself.
+    #[serde(skip)]
+    pub measures_cpu: bool,
     #[serde(skip)]
     pub keep: Keep,
     /// A time limit, measured from the end of the control runs. No new test starts after it.
@@ -89,6 +92,7 @@ impl Request {
             point: None,
             only: Vec::new(),
             inspect: false,
+            measures_cpu: false,
             keep: Keep::default(),
             until: None,
             jobs: one_job(),

@@ -52,7 +52,9 @@ impl Reuse {
         let reruns = self.reruns.iter();
         let reruns = reruns.map(|(cause, kinds)| format!("{}, because {cause}", list(kinds)));
         let reused = reused.into_iter().map(|text| ("reused", text));
-        reused.chain(reruns.map(|text| ("run again", text))).collect()
+        reused
+            .chain(reruns.map(|text| ("run again", text)))
+            .collect()
     }
 }
 
@@ -77,7 +79,10 @@ mod tests {
         reuse.rerun(&ship, "pay.py has changed".to_owned());
         assert_eq!(
             reuse.facts(false),
-            [("run again", "all tests, because pay.py has changed".to_owned())]
+            [(
+                "run again",
+                "all tests, because pay.py has changed".to_owned()
+            )]
         );
     }
 }

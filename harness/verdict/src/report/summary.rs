@@ -638,7 +638,11 @@ impl<'a> Summary<'a> {
         let tests = plural(self.plan.tests.len() + pairs, "test");
         let reused = self.outcomes.iter().filter(|one| one.is_reused).count();
         let reused = (reused > 0).then(|| format!(", {reused} of them reused"));
-        format!("{tests}{}: {}", reused.unwrap_or_default(), counts.join(", "))
+        format!(
+            "{tests}{}: {}",
+            reused.unwrap_or_default(),
+            counts.join(", ")
+        )
     }
 
     /// Summarizes the results, the coverage and the speed. `tested` tests ran in `duration`.

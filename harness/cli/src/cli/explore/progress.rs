@@ -68,9 +68,9 @@ impl<'a> ProgressPrinter<'a> {
             Progress::UnusableCache(error) => {
                 printable(&format!("warning: ignoring the saved results in {error}\n"))
             }
-            Progress::NotSaved(error) => {
-                printable(&format!("the results are not saved for later runs: {error}\n"))
-            }
+            Progress::NotSaved(error) => printable(&format!(
+                "the results are not saved for later runs: {error}\n"
+            )),
             Progress::Controls(reuse) => self.describe_controls(reuse),
             Progress::FreshControls => {
                 "a control run failed, so all of them run again without forking\n".to_owned()
@@ -115,8 +115,12 @@ impl<'a> ProgressPrinter<'a> {
     }
 
     fn describe_controls(&self, reuse: Option<&Reuse>) -> String {
-        let facts = reuse.into_iter().flat_map(|reuse| reuse.facts(self.sql == SqlDetail::Full));
-        let lines: Vec<_> = facts.map(|(label, text)| format!("{label}: {text}\n")).collect();
+        let facts = reuse
+            .into_iter()
+            .flat_map(|reuse| reuse.facts(self.sql == SqlDetail::Full));
+        let lines: Vec<_> = facts
+            .map(|(label, text)| format!("{label}: {text}\n"))
+            .collect();
         let mut text = printable(&lines.concat());
         let status = "running the system without faults";
         match &self.bar {

@@ -220,6 +220,7 @@ pub(super) fn build_request(
         only: Vec::new(),
         fork: !arguments.no_fork,
         inspect: arguments.inspect,
+        measures_cpu: arguments.timings,
         keep: arguments.keep.keep,
         every: scope.is_every_time(),
         pairs: is_pair.unwrap_or(scope.depth > 1).then_some(match until {

@@ -21,8 +21,8 @@ use std::time::SystemTime;
 
 use futures::future::BoxFuture;
 
-use self::cache::{Cache, Found};
 pub use self::cache::clean_cache;
+use self::cache::{Cache, Found};
 use self::command::{Invocation, display_command, toolchain_variables};
 pub use self::error::EnvironmentError;
 use self::prepare::Preparation;
@@ -236,10 +236,7 @@ impl Environment {
 
     /// Prepares the template databases and the files. Restores them from the cache if possible. Otherwise runs
     /// the `prepare` commands, and caches the result.
-    async fn initialize(
-        &mut self,
-        report: &ProgressFn,
-    ) -> Result<(), EnvironmentError> {
+    async fn initialize(&mut self, report: &ProgressFn) -> Result<(), EnvironmentError> {
         if self.manifest.prepare.is_empty() {
             return Ok(());
         }
@@ -292,12 +289,7 @@ impl Environment {
         self.servers.save_prepared().await?;
         if let (Ok(cache), Some(data)) = (cache, self.servers.prepared_data())
             && !has_objects
-            && let Err(error) = cache.store(
-                data,
-                files.view(),
-                &log,
-                self.registry().run(),
-            )
+            && let Err(error) = cache.store(data, files.view(), &log, self.registry().run())
         {
             report(&format!("cannot cache the database: {error}"));
         }
@@ -315,7 +307,8 @@ impl Environment {
     /// Returns the reason why the harness cannot know all that a result depends on, or has no place for it.
     pub fn results_directory(&self) -> Result<PathBuf, String> {
         let mut dependencies = self.manifest.dependencies.iter();
-        let external = dependencies.find(|(_, one)| matches!(one.provide, Provide::External { .. }));
+        let external =
+            dependencies.find(|(_, one)| matches!(one.provide, Provide::External { .. }));
         if let Some((name, _)) = external {
             return Err(format!("`{name}` is an external server"));
         }
@@ -336,7 +329,8 @@ impl Environment {
             (name, value.display().to_string())
         });
         let versions = self.versions.iter();
-        let versions = versions.map(|(name, version)| (format!("the version of {name}"), version.clone()));
+        let versions =
+            versions.map(|(name, version)| (format!("the version of {name}"), version.clone()));
         let others = [
             ("the manifest", self.manifest.fingerprint()),
             ("the containment of files", self.protection.describe()),
@@ -511,7 +505,9 @@ impl Environment {
             settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
-            redirects: Redirects::new(&self.network, &files, plan.has_stacks())?.with_time(&time).with_file_log(plan.file_log()),
+            redirects: Redirects::new(&self.network, &files, plan.has_stacks())?
+                .with_time(&time)
+                .with_file_log(plan.file_log()),
             requests,
             files,
             time,

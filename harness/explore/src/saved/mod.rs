@@ -1,11 +1,13 @@
-//! Keeps the recording of an exploration between runs, with all that it depends on.
+//! Keeps the results of an exploration or of a harvest between runs, with all that they depend on.
 //!
 //! The unit of reuse is a kind of message, with its control runs and all its tests. A new test is never
 //! compared with an old control run, because the date alone can make them differ.
 //!
 //! An entry of the cache is a directory. It has the files of the failed tests, and one compressed file
-//! with two lines: the [`Batch`]es and the recording. Each checkout and each choice of options has its own
+//! with two lines: the [`Batch`]es and the results. Each checkout and each choice of options has its own
 //! entry, but a new checkout starts from the newest entry of any other.
+
+mod sample;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -24,13 +26,14 @@ use rehearsal_inputs::{
     CacheDirectory, Checkout, FileLog, Freshness, Inputs, MAX_AGE, short_digest,
 };
 use rehearsal_manifest::Manifest;
+use rehearsal_manifest::sample::Sample;
 use rehearsal_run::Keep;
 use rehearsal_run::shards::copy_files;
+use rehearsal_verdict::model::kinds::kinds;
 use rehearsal_verdict::model::reuse::{Kind, Reuse};
-use rehearsal_verdict::{Mark, Outcome, Recording, Request, TestPlan};
+use rehearsal_verdict::{Mark, Outcome, Request, TestPlan};
 use serde::{Deserialize, Serialize};
 
-use crate::exploration::Exploration;
 use crate::system::clock::wall_time;
 use crate::system::file_logs::{FileLogs, Subject};
 
@@ -38,6 +41,8 @@ use crate::system::file_logs::{FileLogs, Subject};
 const MAX_ENTRIES: usize = 32;
 const FILE: &str = "results.jsonl.gz";
 const HARNESS: &str = "the `rehearse` program";
+
+type Messages = BTreeMap<Kind, Option<String>>;
 
 /// What the results of one run depend on.
 #[derive(Serialize, Deserialize)]
@@ -62,30 +67,38 @@ struct Workload {
     is_complete: bool,
 }
 
-/// The saved recording, as far as a run can use it.
+/// The saved results, and how far a run can use them.
 #[derive(Clone)]
-pub(crate) struct Earlier {
-    json: Arc<str>,
+pub(crate) struct Earlier<T> {
+    pub(crate) results: T,
     pub(crate) reuse: Reuse,
     /// Whether a source file has changed since a system was last started. It may then fail to start.
     pub(crate) is_edited: bool,
 }
 
-impl Earlier {
-    pub(crate) fn recording(&self) -> Recording {
-        Recording::from_json(&self.json).expect("it was read once before")
-    }
+/// The results of a run, including those that it has reused.
+pub(crate) struct Results<'a> {
+    /// The text that a later run parses. Its secrets are masked when it is written.
+    pub(crate) json: String,
+    pub(crate) reused: &'a BTreeSet<Kind>,
+    /// The kinds that must run again in any case.
+    pub(crate) incomplete: BTreeSet<Kind>,
+    /// The histories whose directories are kept too.
+    pub(crate) histories: Vec<&'a Path>,
 }
 
-/// The entry for one exploration.
+/// The entry for one command and its options.
 pub(crate) struct Saved {
     environment: Arc<Environment>,
     cache: CacheDirectory,
     /// The part of the entry's name that all checkouts share.
     key: String,
     entry: PathBuf,
+    run: String,
     opened: SystemTime,
     circumstances: BTreeMap<String, String>,
+    /// See [`Workload::message`].
+    messages: Messages,
     /// The entry that was loaded, and its batches with the newest first.
     loaded: Option<(PathBuf, Vec<Batch>)>,
     pub(crate) logs: FileLogs,
@@ -100,14 +113,37 @@ pub(crate) fn is_allowed(request: &Request) -> bool {
 }
 
 impl Saved {
+    /// Opens the entry of `command`. Returns `None` if the user has turned the cache off.
+    ///
     /// # Errors
     /// Returns the reason why no result can be saved.
-    pub(crate) fn open(environment: &Arc<Environment>, request: &Request) -> io::Result<Self> {
+    pub(crate) fn open(
+        environment: &Arc<Environment>,
+        command: &str,
+        request: &Request,
+    ) -> io::Result<Option<Self>> {
+        let saved = Self::new(environment, command, request);
+        if !environment.ignores_cache() {
+            return saved.map(Some);
+        }
+        // No later run may return to a result that the user has distrusted.
+        for entry in saved.iter().flat_map(Self::candidates).flatten() {
+            remove_tree(&entry)?;
+        }
+        Ok(None)
+    }
+
+    fn new(environment: &Arc<Environment>, command: &str, request: &Request) -> io::Result<Self> {
         let directory = environment.results_directory().map_err(io::Error::other)?;
         let cache = CacheDirectory::open(directory, MAX_ENTRIES)?;
         let manifest = environment.manifest();
         let mut checkout = Checkout::new(&manifest.root)?;
-        let key = short_digest(serde_json::to_vec(&(&manifest.name, request, request.fork))?);
+        let key = short_digest(serde_json::to_vec(&(
+            command,
+            &manifest.name,
+            request,
+            request.fork,
+        ))?);
         let place = (checkout.root(), manifest.path.file_name());
         let entry = cache.entry(&format!("{key}-{}", short_digest(format!("{place:?}"))));
         let circumstances = environment.circumstances().into_iter();
@@ -121,17 +157,16 @@ impl Saved {
             cache,
             key,
             entry,
+            run: request.run.clone(),
             opened: wall_time(),
             circumstances,
+            messages: kinds(manifest)
+                .into_iter()
+                .map(|kind| (kind.clone(), digest_message(manifest, &kind, &mut checkout)))
+                .collect(),
             loaded: None,
             logs: FileLogs::default(),
         })
-    }
-
-    /// Removes the entries for these options, so that no later run returns to a result that the user has
-    /// distrusted.
-    pub(crate) fn discard(self) -> io::Result<()> {
-        self.candidates()?.iter().try_for_each(|entry| remove_tree(entry))
     }
 
     fn candidates(&self) -> io::Result<Vec<PathBuf>> {
@@ -148,7 +183,11 @@ impl Saved {
     ///
     /// # Errors
     /// If the entry is damaged, or comes from a harness with another format.
-    pub(crate) fn load(&mut self, kinds: &BTreeSet<Kind>) -> io::Result<Option<Earlier>> {
+    pub(crate) fn load<T>(
+        &mut self,
+        kinds: &BTreeSet<Kind>,
+        parse: fn(&str) -> io::Result<T>,
+    ) -> io::Result<Option<Earlier<T>>> {
         let Some(entry) = self.candidates()?.into_iter().next() else {
             return Ok(None);
         };
@@ -156,20 +195,19 @@ impl Saved {
             let text = io::read_to_string(GzDecoder::new(File::open(entry.join(FILE))?))?;
             let (batches, json) = text.split_once('\n').unwrap_or_default();
             let batches: Vec<Batch> = serde_json::from_str(batches)?;
-            Recording::from_json(json).map_err(io::Error::other)?;
-            io::Result::Ok((batches, Arc::from(json)))
+            io::Result::Ok((batches, parse(json)?))
         };
-        let (batches, json) = read()
-            .map_err(|error| io::Error::other(format!("{}: {error}", entry.display())))?;
+        let (batches, results) =
+            read().map_err(|error| io::Error::other(format!("{}: {error}", entry.display())))?;
         let manifest = self.environment.manifest();
         let mut comparison = Comparison {
-            manifest,
+            messages: &self.messages,
             circumstances: &self.circumstances,
             now: self.opened,
             checkout: Checkout::new(&manifest.root)?,
         };
         let earlier = Earlier {
-            json,
+            results,
             reuse: comparison.choose(&batches, kinds),
             is_edited: batches.first().is_none_or(|newest| {
                 newest.startup.compare(&mut comparison.checkout) != Freshness::Same
@@ -189,38 +227,37 @@ impl Saved {
         }
     }
 
-    /// Replaces the entry with `recording`, whose results are those of `exploration`.
+    /// Replaces the entry with `results`.
     ///
     /// # Errors
     /// If it is not known what the results depend on, or the entry cannot be written.
-    pub(crate) fn save(mut self, recording: &Recording, exploration: &Exploration) -> io::Result<()> {
+    pub(crate) fn save(mut self, results: &Results<'_>) -> io::Result<()> {
         let loaded = self.loaded.take();
-        let is_own = loaded.as_ref().is_some_and(|(entry, _)| *entry == self.entry);
+        let is_own = loaded
+            .as_ref()
+            .is_some_and(|(entry, _)| *entry == self.entry);
         let mut batches = loaded.map(|(_, batches)| batches).unwrap_or_default();
         if self.logs.has_started() {
-            let reused = &recording.reuse.kinds;
             for batch in &mut batches {
                 let workloads = &mut batch.workloads;
-                workloads.retain(|one| one.subject.kinds().all(|kind| reused.contains(&kind)));
+                workloads.retain(|workload| workload.subject.is_among(results.reused));
             }
             batches.retain(|batch| !batch.workloads.is_empty());
-            batches.insert(0, self.record(recording, exploration)?);
+            batches.insert(0, self.record(results)?);
         } else if is_own {
             return Ok(());
         }
-        let unfinished = self.entry.with_extension(&recording.request.run);
+        let unfinished = self.entry.with_extension(&self.run);
         let write = || {
             create_output_dir(&unfinished)?;
             let file = File::create(unfinished.join(FILE))?;
             let mut file = GzEncoder::new(file, Compression::fast());
             writeln!(file, "{}", serde_json::to_string(&batches)?)?;
-            file.write_all(redactor().json(&recording.to_json()).as_bytes())?;
+            file.write_all(redactor().json(&results.json).as_bytes())?;
             file.finish()?;
-            let outcomes = exploration.outcomes.iter();
-            for failed in outcomes.filter(|outcome| outcome.mark.is_failure()) {
-                let history = failed.history.as_deref();
-                copy_files(history, &recording.request.directory, &unfinished)
-                    .map_err(io::Error::other)?;
+            for history in &results.histories {
+                let run = history.ancestors().nth(2).unwrap_or(history);
+                copy_files(Some(history), run, &unfinished).map_err(io::Error::other)?;
             }
             // The first run has no entry yet.
             let _ = remove_tree(&self.entry);
@@ -231,28 +268,27 @@ impl Saved {
     }
 
     /// Returns what the deployments of this run have used.
-    fn record(&self, recording: &Recording, exploration: &Exploration) -> io::Result<Batch> {
+    fn record(&self, results: &Results<'_>) -> io::Result<Batch> {
         let manifest = self.environment.manifest();
-        let request = &recording.request;
         let mut checkout = Checkout::new(&manifest.root)?;
         let notes = |log: &FileLog| {
-            let unseen = || io::Error::other("the harness cannot see which files the processes read");
+            let unseen =
+                || io::Error::other("the harness cannot see which files the processes read");
             log.notes().ok_or_else(unseen)
         };
-        let startup = Inputs::new(&notes(self.logs.startup())?, &request.run, &mut checkout);
+        let startup = Inputs::new(&notes(self.logs.startup())?, &self.run, &mut checkout);
         startup.check_unchanged_since(self.opened, &checkout)?;
-        let incomplete = incomplete_kinds(&exploration.plan, &exploration.outcomes, request);
         let mut workloads = Vec::new();
         for (subject, log) in self.logs.workloads() {
             // A control run that all kinds share can submit a message of a reused kind.
-            if subject.kinds().all(|kind| recording.reuse.kinds.contains(&kind)) {
+            if subject.is_among(results.reused) {
                 continue;
             }
-            let files = startup.additions(&notes(&log)?, &request.run, &mut checkout);
+            let files = startup.additions(&notes(&log)?, &self.run, &mut checkout);
             files.check_unchanged_since(self.opened, &checkout)?;
             workloads.push(Workload {
-                message: digest_message(manifest, &subject.kind, &mut checkout),
-                is_complete: !incomplete.contains(&subject.kind),
+                message: self.messages.get(&subject.kind).cloned().flatten(),
+                is_complete: !results.incomplete.contains(&subject.kind),
                 subject,
                 files,
             });
@@ -268,7 +304,11 @@ impl Saved {
 }
 
 /// Returns the kinds that have a test without a verdict, or that were skipped for what may be a passing reason.
-fn incomplete_kinds(plan: &TestPlan, outcomes: &[Outcome], request: &Request) -> BTreeSet<Kind> {
+pub(crate) fn incomplete_kinds(
+    plan: &TestPlan,
+    outcomes: &[Outcome],
+    request: &Request,
+) -> BTreeSet<Kind> {
     let judged = outcomes.iter();
     let judged = judged.filter(|outcome| !matches!(outcome.mark, Mark::Error | Mark::Inconclusive));
     let judged: BTreeSet<_> = judged.map(|outcome| outcome.test.key()).collect();
@@ -284,7 +324,10 @@ fn incomplete_kinds(plan: &TestPlan, outcomes: &[Outcome], request: &Request) ->
 fn digest_message(manifest: &Manifest, kind: &Kind, checkout: &mut Checkout) -> Option<String> {
     let messages = &manifest.messages;
     if let Some(sample) = messages.submit_of(kind.as_deref()).sample() {
-        return checkout.digest(&std::path::absolute(&sample.path).ok()?);
+        return Sample::read(&sample.path)
+            .ok()
+            .as_ref()
+            .map(sample::fingerprint);
     }
     let name = kind.as_ref().or(messages.kinds.keys().next())?;
     checkout.digest(messages.kinds.get(name)?.content.as_ref()?)
@@ -292,7 +335,7 @@ fn digest_message(manifest: &Manifest, kind: &Kind, checkout: &mut Checkout) -> 
 
 /// Compares saved batches with the present.
 struct Comparison<'a> {
-    manifest: &'a Manifest,
+    messages: &'a Messages,
     circumstances: &'a BTreeMap<String, String>,
     now: SystemTime,
     checkout: Checkout,
@@ -328,7 +371,7 @@ impl Comparison<'_> {
         }
         // A race can reach code that neither kind runs alone.
         for race in races {
-            if race.subject.kinds().all(|kind| reuse.kinds.contains(&kind))
+            if race.subject.is_among(&reuse.kinds)
                 && let Some(cause) = self.find_change(race)
             {
                 reuse.rerun(&race.subject.kind, cause);
@@ -357,8 +400,8 @@ impl Comparison<'_> {
     }
 
     fn find_change(&mut self, workload: &Workload) -> Option<String> {
-        let message = digest_message(self.manifest, &workload.subject.kind, &mut self.checkout);
-        if message != workload.message {
+        let message = self.messages.get(&workload.subject.kind);
+        if message.and_then(Option::as_ref) != workload.message.as_ref() {
             return Some("the submitted sample or content has changed".to_owned());
         }
         self.find_changed_file(&workload.files)
@@ -377,19 +420,6 @@ mod tests {
     use rehearsal_inputs::{FileNote, FileUse};
 
     use super::*;
-
-    const MANIFEST: &str = "
-version: 1
-name: shop
-dependencies:
-  queue: { protocol: sqs, provide: embedded, queues: { jobs: {} } }
-processes:
-  worker: { command: [python3, worker.py, '${queue.url}'], consumes: queue/jobs }
-messages:
-  kinds:
-    pay: { submit: { queue: queue/jobs, body: { pay: '${message.key}' } } }
-    ship: { submit: { queue: queue/jobs, body: { ship: '${message.key}' } } }
-";
 
     /// Saves a batch, lets `change` edit it and the project, and returns the lines about the reuse.
     fn choose(change: impl FnOnce(&mut Batch, &Path)) -> Vec<String> {
@@ -419,7 +449,7 @@ messages:
         };
         change(&mut batch, &root);
         let mut comparison = Comparison {
-            manifest: &Manifest::parse(&root.join("rehearsal.yaml"), MANIFEST).unwrap(),
+            messages: &Messages::new(),
             circumstances: &BTreeMap::new(),
             now: SystemTime::UNIX_EPOCH + MAX_AGE * 3 / 2,
             checkout: Checkout::new(&root).unwrap(),
