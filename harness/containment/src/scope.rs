@@ -1,6 +1,7 @@
 //! The state of containment: what a rehearsal owns, and what its processes have tried.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::endpoint::Endpoint;
@@ -162,9 +163,10 @@ impl Routes {
         self.scope.state().owned.containers.insert(ip);
     }
 
-    /// Returns routes in a new scope that resolve the same names, and let a process affect nothing.
+    /// Returns routes in a new scope that resolve the same names, and let a process affect nothing. See
+    /// [`Table::ends_at_use`] for `avoided`.
     #[must_use]
-    pub fn without_effects(&self) -> Self {
+    pub fn without_effects(&self, avoided: Option<PathBuf>) -> Self {
         let entries = self
             .table
             .entries
@@ -175,6 +177,7 @@ impl Routes {
             files: self.table.files.clone(),
             file_log: self.table.file_log.as_ref().map(FileLog::trunk),
             ends_at_write: true,
+            ends_at_use: avoided,
             ..Table::new(&self.table.process)
         })
     }

@@ -32,8 +32,6 @@ struct open_files {
 
 static pid_t scout;
 static int channel;
-/* The path of the scratch directory, if there is one. */
-static const char *scratch;
 /* The files that the scout has inherited, which fresh processes share too. */
 static struct open_files inherited_files;
 static nanos next_candidate = MIN_SAVING;
@@ -190,26 +188,11 @@ static void serve(void) {
 
 /* Scouting */
 
-/* From its first connection or use of the scratch directory on, what a process does depends on its rehearsal. */
+/* From its first connection on, what a process does depends on its rehearsal. */
 static void end_scouting(void) {
     if (!is_scout()) return;
     tell(0);
     _exit(0);
-}
-
-/* Python announces each use of a file, except for `stat`. */
-static bool uses_scratch(const char *event, void *arguments) {
-    if (strcmp(event, "open") && strcmp(event, "sqlite3.connect") && strncmp(event, "os.", 3)) return false;
-    void *(*describe)(void *) = dlsym(RTLD_DEFAULT, "PyObject_Repr");
-    const char *(*text_of)(void *) = dlsym(RTLD_DEFAULT, "PyUnicode_AsUTF8");
-    void *description = describe(arguments);
-    const char *text = description ? text_of(description) : NULL;
-    return !text || strstr(text, scratch);
-}
-
-int stat64(const char *path, struct stat64 *status) {
-    if (scratch && strstr(path, scratch)) end_scouting();
-    return NEXT(stat64)(path, status);
 }
 
 /* Returns true in a copy. */
@@ -258,7 +241,6 @@ static void on_import(void *arguments) {
 static int on_audit_event(const char *event, void *arguments, void *data) {
     (void)data;
     if (!scout) return 0;
-    if (scratch && uses_scratch(event, arguments)) end_scouting();
     if (!strcmp(event, "import") && is_scout()) on_import(arguments);
     /* `snapshot.py` sends these two around its early imports. */
     if (!strcmp(event, "rehearse.importing") || !strcmp(event, "rehearse.imported")) {
@@ -310,9 +292,6 @@ __attribute__((constructor)) static void start(void) {
     channel = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
     empty_input();
     inherited_files = count_open_files();
-    scratch = getenv("REHEARSE_SCOUT_AVOIDS");
     if (add_hook) add_hook(on_audit_event, NULL);
-    /* Ruby does not announce which files it uses. */
-    else if (scratch) end_scouting();
     else load_ruby_hook();
 }

@@ -36,8 +36,6 @@ use crate::variables::Variables;
 use crate::{Registry, kernel};
 
 const INTERPRETERS: [&str; 2] = ["python", "ruby"];
-/// The variable that tells a scout the path of the scratch directory.
-pub const SCRATCH_VARIABLE: &str = "REHEARSE_SCOUT_AVOIDS";
 const CLOCK: &str = "REHEARSE_CLOCK";
 const STACKS: &str = "REHEARSE_STACKS";
 /// Without views, each rehearsal has its own value.
@@ -97,7 +95,8 @@ impl Snapshots {
             .any(|entry| matches!(entry.get(), Some(Some(_))))
     }
 
-    /// Like [`Child::start`], but the process is a copy of the snapshot `name` if that is possible.
+    /// Like [`Child::start`], but the process is a copy of the snapshot `name` if that is possible. The
+    /// snapshot is taken before the first use of the rehearsal's `scratch` directory.
     ///
     /// # Errors
     /// See [`Child::start`].
@@ -105,6 +104,7 @@ impl Snapshots {
         self: &Arc<Self>,
         name: String,
         spec: ProcessSpec,
+        scratch: Option<PathBuf>,
     ) -> Result<Child, StartError> {
         let snapshots = Arc::clone(self);
 
@@ -114,7 +114,8 @@ impl Snapshots {
                 .get(OsStr::new(CLOCK))
                 .filter(|_| is_supported(launch))?;
             let entry = snapshots.entry(key(name, launch));
-            let snapshot = entry.get_or_init(|| Snapshot::take(launch, routes).ok().flatten());
+            let take = || Snapshot::take(launch, routes.without_effects(scratch));
+            let snapshot = entry.get_or_init(|| take().ok().flatten());
             let (pid, relative) = snapshot.as_ref()?.copy(launch, routes, clock)?;
 
             Some((pid, (relative, entry)))
@@ -180,7 +181,7 @@ struct Snapshot {
 
 impl Snapshot {
     /// Runs a scout. Returns `None` if it has left no candidate.
-    fn take(launch: &Launch, routes: &Routes) -> io::Result<Option<Self>> {
+    fn take(launch: &Launch, routes: Routes) -> io::Result<Option<Self>> {
         let (mut channel, theirs) = UnixStream::pair()?;
         channel.set_read_timeout(Some(MAX_SILENCE))?;
         let mut variables = launch.variables.clone();
@@ -207,7 +208,6 @@ impl Snapshot {
             },
         };
         thread::Builder::new().spawn(move || io::copy(&mut output, &mut io::sink()))?;
-        let routes = routes.without_effects();
         let (sender, result) = mpsc::channel();
         // This thread becomes the parent of all copies, which are killed if it exits.
         thread::Builder::new()

@@ -1,4 +1,4 @@
-//! Notes which files a process uses, on which a cached result depends. Nothing is refused.
+//! Notes which files a process uses, on which a cached result or a snapshot depends.
 
 use std::io;
 use std::path::PathBuf;
@@ -41,7 +41,11 @@ pub(super) const FILE_CALLS: &[FileCall] = &[
     call(libc::SYS_statx, 1),
     call(libc::SYS_faccessat, 1),
     call(libc::SYS_faccessat2, 1),
+    call(libc::SYS_readlinkat, 1),
     call(libc::SYS_execve, 0),
+    call(libc::SYS_chdir, 0),
+    #[cfg(target_arch = "x86_64")]
+    call(libc::SYS_readlink, 0),
     #[cfg(target_arch = "x86_64")]
     call_with_flags(libc::SYS_open, 0),
     #[cfg(target_arch = "x86_64")]

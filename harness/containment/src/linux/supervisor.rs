@@ -200,18 +200,31 @@ impl Supervisor {
         write_call: Option<&WriteCall>,
         request: &Request,
     ) -> Reply {
-        let caller = Caller::open(request.thread, &self.inspector);
-        let noted = match (&caller, file_call) {
-            (_, None) => Some(()),
-            (Ok(caller), Some(call)) => self.note_file(call, request, caller),
-            (Err(_), Some(_)) => None,
-        };
-        let table = self.shared.routes.table();
-        // A process that was killed in this call has not used the file.
-        if noted.is_none() && self.shared.listener.is_pending(request) {
-            table.file_log.iter().for_each(FileLog::record_gap);
+        let routes = self.shared.routes.clone();
+        let table = routes.table();
+        let caller = Caller::open(request.thread, &self.inspector).ok();
+        let is_watched = table.file_log.is_some() || table.ends_at_use.is_some();
+        let read = |call: &FileCall| call.read(request, caller.as_ref()?).ok();
+        match file_call.filter(|_| is_watched).map(read) {
+            Some(Some(Some((path, usage)))) => {
+                if table.ends_at_use.iter().any(|top| path.starts_with(top)) {
+                    return self.end_process(request);
+                }
+                if let Some(log) = &mut self.file_log {
+                    let process = self.processes.entry(request.thread).or_insert_with(|| {
+                        let process = caller.as_ref().and_then(|caller| caller.process().ok());
+                        process.unwrap_or(request.thread)
+                    });
+                    log.note(*process, path, usage);
+                }
+            }
+            // A process that was killed in this call has not used the file.
+            Some(None) if self.shared.listener.is_pending(request) => {
+                table.file_log.iter().for_each(FileLog::record_gap);
+            }
+            _ => {}
         }
-        let Ok(caller) = caller else {
+        let Some(caller) = caller else {
             // The kernel confines every other process.
             return if table.ends_at_write {
                 Reply::Fail(Errno::EPERM)
@@ -223,17 +236,16 @@ impl Supervisor {
         read().map_or(Reply::Continue, |write| self.answer_write(&write, request))
     }
 
-    /// Returns `None` if the call may use a file that is now missing from the log.
-    fn note_file(&mut self, call: &FileCall, request: &Request, caller: &Caller) -> Option<()> {
-        let Some(log) = &mut self.file_log else {
-            return Some(());
-        };
-        if let Some((path, usage)) = call.read(request, caller).ok()? {
-            let process = self.processes.entry(request.thread);
-            let process = process.or_insert_with(|| caller.process().unwrap_or(request.thread));
-            log.note(*process, path, usage);
+    /// Kills the process group of the caller, unless that is the harness's own.
+    fn end_process(&self, request: &Request) -> Reply {
+        // While the request is pending, its thread is alive and the ID is not that of another.
+        if let Ok(group) = getpgid(Some(Pid::from_raw(request.thread)))
+            && group != getpgrp()
+            && self.shared.listener.is_pending(request)
+        {
+            let _ = killpg(group, Signal::SIGKILL);
         }
-        Some(())
+        Reply::Fail(Errno::EACCES)
     }
 
     fn answer_write(&self, write: &Write, request: &Request) -> Reply {
@@ -246,16 +258,8 @@ impl Supervisor {
         if !table.ends_at_write {
             return write.answer(&table.process, files);
         }
-        write.answer_provisionally(files).unwrap_or_else(|| {
-            // While the request is pending, its thread is alive and the ID is not that of another.
-            if let Ok(group) = getpgid(Some(Pid::from_raw(request.thread)))
-                && group != getpgrp()
-                && self.shared.listener.is_pending(request)
-            {
-                let _ = killpg(group, Signal::SIGKILL);
-            }
-            Reply::Fail(Errno::EACCES)
-        })
+        let reply = write.answer_provisionally(files);
+        reply.unwrap_or_else(|| self.end_process(request))
     }
 
     /// Returns the reply, or `None` if this thread has none to give.

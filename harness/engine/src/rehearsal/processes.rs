@@ -36,7 +36,6 @@ use rehearsal_process::ProcessSpec;
 use rehearsal_process::readiness;
 use rehearsal_process::readiness::Cause;
 use rehearsal_process::readiness::Condition;
-use rehearsal_process::snapshot::SCRATCH_VARIABLE;
 use rehearsal_process::sockets;
 use rehearsal_process::{Driver, Placement};
 use rehearsal_proxy::dependency::Expiry;
@@ -818,12 +817,9 @@ impl Processes {
         let may_fork = placement.is_host() && can_be_copied(process) && !may_miss_files;
         let started = match self.0.snapshots.as_ref().filter(|_| may_fork) {
             Some(choice) => {
-                if let Some(scratch) = self.0.dependencies.files.scratch() {
-                    spec.environment
-                        .insert(SCRATCH_VARIABLE.into(), scratch.into());
-                }
+                let scratch = self.0.dependencies.files.scratch().map(Into::into);
                 let (snapshots, name) = choice.choose(&incarnation);
-                snapshots.start(name, spec).await
+                snapshots.start(name, spec, scratch).await
             }
             None => placement.start(spec, &container_settings).await,
         };
