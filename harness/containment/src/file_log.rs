@@ -8,6 +8,9 @@
 //! | `FILE/.rehearse/loaded` | This process has loaded `FILE`, and will report each of its functions that runs. |
 //! | `FILE/.rehearse/LINE` | The function that starts at `LINE` has run. |
 //! | `DIRECTORY/.rehearse/searched` | One listing of `DIRECTORY` only looks for modules. |
+//! | `FILE/.rehearse/untraced` | Functions of `FILE` may run without a report. |
+//! | `/.rehearse/deferred` | This process sends the other reports only at its exit, or on `SIGWINCH`. |
+//! | `/.rehearse/flushed` | It has just sent them. |
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
@@ -40,6 +43,9 @@ pub struct FileNote {
     pub lines: BTreeSet<u32>,
     /// The number of uses that no hook has explained. A source file counts once for each process.
     unexplained: i64,
+    /// Whether a process that defers its reports has used the file, which is explained only if it was loaded.
+    is_deferred: bool,
+    is_loaded: bool,
 }
 
 impl FileNote {
@@ -47,15 +53,15 @@ impl FileNote {
     pub fn new(usage: FileUse) -> Self {
         Self {
             usage,
-            lines: BTreeSet::new(),
             unexplained: 1,
+            ..Self::default()
         }
     }
 
     /// Returns whether a source file was only loaded by processes with a hook, or a directory was only
     /// searched for modules.
     pub fn is_explained(&self) -> bool {
-        self.unexplained <= 0
+        self.unexplained <= 0 && (self.is_loaded || !self.is_deferred)
     }
 }
 
@@ -75,6 +81,8 @@ pub struct FileLog {
 struct Shared {
     paths: HashSet<Arc<Path>>,
     logs: BTreeMap<usize, Notes>,
+    /// The processes that have deferred reports.
+    unflushed: BTreeSet<i32>,
     branches: usize,
 }
 
@@ -82,6 +90,7 @@ struct Shared {
 struct Notes {
     files: HashMap<Arc<Path>, FileNote>,
     has_gaps: bool,
+    lacks_reports: bool,
 }
 
 impl FileLog {
@@ -109,13 +118,33 @@ impl FileLog {
         let mut shared = self.shared();
         let notes = shared.logs.entry(self.index).or_default();
         let files = notes.files.iter();
-        let files = files.map(|(path, note)| (path.to_path_buf(), note.clone()));
+        let files = files.map(|(path, note)| {
+            let mut note = note.clone();
+            note.is_loaded &= !notes.lacks_reports;
+            (path.to_path_buf(), note)
+        });
         (!notes.has_gaps).then(|| files.collect())
     }
 
     /// Records that a process may have used a file without a note.
     pub fn record_gap(&self) {
         self.shared().logs.entry(self.index).or_default().has_gaps = true;
+    }
+
+    /// Returns whether any process has deferred reports.
+    pub fn has_deferred_reports(&self) -> bool {
+        !self.shared().unflushed.is_empty()
+    }
+
+    /// Returns whether the process with this ID has deferred reports.
+    pub fn awaits_reports(&self, process: i32) -> bool {
+        self.shared().unflushed.contains(&process)
+    }
+
+    /// Records that such a process has not answered. Each file that it may have loaded then counts as a whole.
+    pub fn record_missing_reports(&self) {
+        let mut shared = self.shared();
+        shared.logs.entry(self.index).or_default().lacks_reports = true;
     }
 
     fn update(&self, path: &Path, change: impl FnOnce(&mut FileNote)) {
@@ -140,6 +169,16 @@ pub struct FileLogWriter {
     log: FileLog,
     /// The source files that each process has used, and whether it has loaded them.
     sources: HashMap<(i32, PathBuf), bool>,
+    /// The processes that defer their reports.
+    deferring: BTreeSet<i32>,
+}
+
+impl Drop for FileLogWriter {
+    fn drop(&mut self) {
+        // These processes are gone, and others can get their IDs.
+        let unflushed = &mut self.log.shared().unflushed;
+        unflushed.retain(|process| !self.deferring.contains(process));
+    }
 }
 
 impl FileLogWriter {
@@ -147,6 +186,7 @@ impl FileLogWriter {
         Self {
             log,
             sources: HashMap::new(),
+            deferring: BTreeSet::new(),
         }
     }
 
@@ -157,16 +197,18 @@ impl FileLogWriter {
         }
         let extension = path.extension().and_then(OsStr::to_str);
         let is_source = extension.is_some_and(|extension| SOURCES.contains(&extension));
+        let is_deferred = is_source && self.deferring.contains(&process);
         let key = (process, path);
         // Python only checks a source file if its compiled form is up to date.
         let counts = if is_source {
-            !self.sources.contains_key(&key)
+            !is_deferred && !self.sources.contains_key(&key)
         } else {
             usage == FileUse::Read
         };
         self.log.update(&key.1, |note| {
             note.usage = note.usage.max(usage);
             note.unexplained += i64::from(counts);
+            note.is_deferred |= is_deferred;
         });
         if is_source && counts {
             self.sources.insert(key, false);
@@ -174,13 +216,27 @@ impl FileLogWriter {
     }
 
     fn note_report(&mut self, process: i32, path: &Path, word: &str) {
-        let explains = match word {
-            "loaded" => self.sources.insert((process, path.to_owned()), true) == Some(false),
-            "searched" => true,
-            _ => false,
+        let explained = match word {
+            "deferred" => {
+                self.deferring.insert(process);
+                self.log.shared().unflushed.insert(process);
+                return;
+            }
+            "flushed" => {
+                self.log.shared().unflushed.remove(&process);
+                return;
+            }
+            "loaded" => {
+                let known = self.sources.insert((process, path.to_owned()), true);
+                i64::from(known == Some(false))
+            }
+            "searched" => 1,
+            "untraced" => -1,
+            _ => 0,
         };
         self.log.update(path, |note| {
-            note.unexplained -= i64::from(explains);
+            note.unexplained -= explained;
+            note.is_loaded |= word == "loaded";
             note.lines.extend(word.parse::<u32>());
         });
     }
@@ -234,6 +290,27 @@ mod tests {
         assert!(note_of("/app", &uses).is_explained());
         uses.push((1, "", Read));
         assert!(!note_of("/app", &uses).is_explained());
+    }
+
+    #[test]
+    fn a_deferred_report_explains_a_file_unless_another_is_missing() {
+        let log = FileLog::default();
+        let mut writer = FileLogWriter::new(log.clone());
+        let is_explained = |path| log.notes().unwrap()[Path::new(path)].is_explained();
+        // The second process is killed by a fault.
+        for process in [1, 2] {
+            for path in ["/.rehearse/deferred", "/app.js", "/served.js"] {
+                writer.note(process, path.into(), Read);
+            }
+        }
+        assert!(log.awaits_reports(1));
+        for path in ["/app.js/.rehearse/loaded", "/.rehearse/flushed"] {
+            writer.note(1, path.into(), Checked);
+        }
+        assert!(!log.awaits_reports(1));
+        assert_eq!(["/app.js", "/served.js"].map(is_explained), [true, false]);
+        log.record_missing_reports();
+        assert!(!is_explained("/app.js"));
     }
 
     #[test]

@@ -686,6 +686,8 @@ impl Rehearsal {
         // The cleanup of a process waits until every server is up, so the outages must end first.
         self.coordinator.faults().end_outages(None).await;
 
+        let redirects = &self.dependencies.redirects;
+        redirects.flush_file_log(self.processes.ids()).await;
         self.processes.shut_down().await;
         for reason in self.dependencies.redirects.refusals() {
             self.coordinator
