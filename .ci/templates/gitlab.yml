@@ -10,8 +10,17 @@
     REHEARSE_DISPOSABLE: $CI_PROJECT_DIR
   script:
     - python3 -m pip install --quiet --only-binary=rehearsal-cli --target /tmp/rehearsal-cli $REHEARSAL_WHEEL
+    # Unlike GitLab's own archive, this one keeps the modes and times of the files.
+    - mkdir -p ~/.cache && { [ ! -e .rehearse-cache.tar ] || tar -xf .rehearse-cache.tar -C ~/.cache || true; }
     # A Bash array can span lines and contain comments, and it rejects operators such as `|`.
     - bash -ec 'printf -v parse "args=(%s\n)" "$REHEARSAL_ARGS"; eval "$parse"; exec /tmp/rehearsal-cli/bin/rehearse "${args[@]}" --reports reports --report junit=rehearsal-junit.xml'
+  after_script:
+    - tar -cf .rehearse-cache.tar -C ~/.cache rehearse
+  cache:
+    key: rehearse-$CI_JOB_NAME_SLUG-$CI_COMMIT_REF_SLUG
+    fallback_keys: [rehearse-$CI_JOB_NAME_SLUG-$CI_DEFAULT_BRANCH]
+    paths: [.rehearse-cache.tar]
+    when: always
   artifacts:
     when: always
     expire_in: 14 days

@@ -30,12 +30,34 @@ runs:
       env:
         WHEEL: ${{ inputs.wheel }}
       run: '"$GITHUB_ACTION_PATH/install" "$WHEEL"'
+    - name: Name the cache
+      id: cache
+      shell: bash
+      env:
+        ARGS: ${{ inputs.args }}
+      run: |
+        echo "prefix=rehearse-$GITHUB_JOB-$(sha256sum <<< "$ARGS" | cut -c 1-16)-" >> "$GITHUB_OUTPUT"
+        echo "directory=${XDG_CACHE_HOME:-$HOME/.cache}/rehearse" >> "$GITHUB_OUTPUT"
+    - name: Restore the saved results
+      id: restore
+      uses: actions/cache/restore@v4
+      with:
+        path: ${{ steps.cache.outputs.directory }}
+        # An entry cannot be replaced, so each run saves its own and restores the newest.
+        key: ${{ steps.cache.outputs.prefix }}${{ github.run_id }}-${{ github.run_attempt }}
+        restore-keys: ${{ steps.cache.outputs.prefix }}
     - name: Run rehearse
       id: run
       shell: bash
       env:
         ARGS: ${{ inputs.args }}
       run: '"$GITHUB_ACTION_PATH/run" "$ARGS"'
+    - name: Save the results
+      if: always() && steps.run.outputs.reports != ''
+      uses: actions/cache/save@v4
+      with:
+        path: ${{ steps.cache.outputs.directory }}
+        key: ${{ steps.restore.outputs.cache-primary-key }}
     - name: Upload the reports
       if: always() && steps.run.outputs.reports != ''
       uses: actions/upload-artifact@v4
