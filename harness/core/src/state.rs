@@ -8,6 +8,8 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+/// A key that lives longer than this holds data. It is not a cache or a lock.
+pub const MAX_CACHE_LIFETIME: Duration = Duration::from_hours(31 * 24);
 /// The name of the store with the files of the manifest's directory.
 pub const PROJECT: &str = ".";
 /// Likewise for the home directory.

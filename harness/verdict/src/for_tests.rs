@@ -9,7 +9,7 @@ use rehearsal_core::catalog::{Catalog, CatalogRow};
 use rehearsal_core::evidence::{AnsweredCall, Moment, Reason, SurveyedCall};
 use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::{CallId, Incarnation};
-use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_core::normalized::{Facts, NormalizedCall, Signature};
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::Manifest;
 
@@ -60,8 +60,10 @@ pub(crate) fn worker(instance: u32, start: u32) -> Incarnation {
     }
 }
 
-fn is_redis_write(name: &str) -> bool {
-    name.starts_with("INCR ") || name.starts_with("SET ")
+fn is_redis_command(name: &str) -> bool {
+    ["GET ", "INCR ", "SET ", "SETEX "]
+        .iter()
+        .any(|start| name.starts_with(start))
 }
 
 /// Returns the call with this name. See [`kind_of`] for the names that are not SQL.
@@ -70,7 +72,7 @@ pub(crate) fn normalized(name: &str) -> NormalizedCall {
         let method = method.to_owned();
         let path = format!("/{path}");
         ("partner", Signature::Request { method, path })
-    } else if is_redis_write(name) {
+    } else if is_redis_command(name) {
         ("redis", Signature::Commands(vec![name.to_owned()]))
     } else {
         let dependency = match name {
@@ -86,7 +88,12 @@ pub(crate) fn normalized(name: &str) -> NormalizedCall {
         }
         (Signature::Request { path, .. }, _) => Footprint::writing([path.clone()]).into(),
         (Signature::Commands(_), _) => {
-            Footprint::writing(name.split(' ').skip(1).map(str::to_owned)).into()
+            let keys = name.split(' ').skip(1).map(str::to_owned);
+            match name.split(' ').next() {
+                Some("GET") => Footprint::reading(keys).into(),
+                Some("SETEX") => Facts::of_cache_write(Footprint::writing(keys)),
+                _ => Footprint::writing(keys).into(),
+            }
         }
         (_, "database") => catalog().examine(name),
         _ => Footprint::default().into(),
@@ -122,7 +129,7 @@ fn kind_of(name: &str) -> CallKind {
         "POST" => CallKind::Request,
         "PUT" => CallKind::IdempotentRequest,
         "lock" => CallKind::Lock,
-        "select" => CallKind::Read,
+        "select" | "GET" if !name.contains('/') => CallKind::Read,
         _ => CallKind::Write,
     }
 }
@@ -199,7 +206,8 @@ pub(crate) fn call(name: &str, millis: u64) -> AnsweredCall {
         },
         answered: at(millis + 1),
         kind: ReplyKind::Data,
-        is_durable: is_redis_write(name) || name.chars().all(char::is_uppercase),
+        is_durable: is_redis_command(name) && !name.starts_with("GET ")
+            || name.chars().all(char::is_uppercase),
         is_awaited: true,
         wrote: false,
         is_in_transaction: false,

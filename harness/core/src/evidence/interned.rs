@@ -131,7 +131,11 @@ pub mod call {
         call: &Arc<NormalizedCall>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let key = (Arc::clone(call), call.facts.footprint().clone());
+        let key = (
+            Arc::clone(call),
+            call.facts.footprint().clone(),
+            call.facts.is_cache_write(),
+        );
         super::write(&key, call, serializer)
     }
 }

@@ -21,6 +21,8 @@ struct Examined {
     footprint: Footprint,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     statements: Vec<StatementFacts>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_cache_write: bool,
 }
 
 impl Facts {
@@ -28,7 +30,25 @@ impl Facts {
         Self(Some(Arc::new(Examined {
             footprint,
             statements,
+            is_cache_write: false,
         })))
+    }
+
+    /// Describes a call that [only fills a cache](Self::is_cache_write).
+    pub fn of_cache_write(footprint: Footprint) -> Self {
+        Self(Some(Arc::new(Examined {
+            footprint,
+            statements: Vec::new(),
+            is_cache_write: true,
+        })))
+    }
+
+    /// Returns whether the call sets keys whatever they hold, and lets them expire within
+    /// [`MAX_CACHE_LIFETIME`](crate::state::MAX_CACHE_LIFETIME).
+    pub fn is_cache_write(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|examined| examined.is_cache_write)
     }
 
     pub fn footprint(&self) -> &Footprint {

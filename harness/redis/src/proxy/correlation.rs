@@ -140,7 +140,7 @@ impl Correlate for RedisRequest {
     }
 
     fn examine(&self, _: &Signature, _: &Catalog) -> Facts {
-        super::normalize::footprint(self).into()
+        super::normalize::examine(self)
     }
 
     fn polled_queues(

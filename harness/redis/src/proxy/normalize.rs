@@ -2,9 +2,11 @@
 //! `HSET job:7 state new` becomes `HSET job:{}`.
 
 use rehearsal_core::footprint::Footprint;
+use rehearsal_core::normalized::Facts;
 use rehearsal_core::normalized::commands::normalize;
+use rehearsal_core::state::MAX_CACHE_LIFETIME;
 
-use super::RedisRequest;
+use super::{Command, RedisRequest};
 
 /// Returns each command of a request in normalized form.
 pub(super) fn normalized_commands(request: &RedisRequest) -> Vec<String> {
@@ -17,8 +19,31 @@ pub(super) fn normalized_commands(request: &RedisRequest) -> Vec<String> {
     commands
 }
 
+pub(super) fn examine(request: &RedisRequest) -> Facts {
+    if request.commands.iter().all(is_cache_write) {
+        Facts::of_cache_write(footprint(request))
+    } else {
+        footprint(request).into()
+    }
+}
+
+/// Any further option makes the write conditional, as for a lock, or returns the old value.
+fn is_cache_write(command: &Command) -> bool {
+    let argument = |position| command.uppercase_argument(position);
+    let (unit, position) = match (command.name.as_str(), argument(2).as_deref()) {
+        ("SETEX", _) => (1000, 1),
+        ("PSETEX", _) => (1, 1),
+        ("SET", Some("EX")) => (1000, 3),
+        ("SET", Some("PX")) => (1, 3),
+        _ => return false,
+    };
+    let amount = argument(position).and_then(|amount| amount.parse::<u128>().ok());
+    argument(4).is_none()
+        && amount.is_some_and(|amount| amount <= MAX_CACHE_LIFETIME.as_millis() / unit)
+}
+
 /// Returns the keys of a request. A transaction that has any write counts as a write of all its keys.
-pub(super) fn footprint(request: &RedisRequest) -> Footprint {
+fn footprint(request: &RedisRequest) -> Footprint {
     let commands = normalized_commands(request);
     // A script can use keys that it does not declare.
     if commands.iter().any(|command| command.starts_with("EVAL")) {
@@ -42,7 +67,6 @@ pub(super) fn footprint(request: &RedisRequest) -> Footprint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proxy::Command;
     use rehearsal_core::normalized::commands::contains_all;
     use rehearsal_manifest::protocol::redis::call_pattern::{are_commands, parse_commands};
 
@@ -93,6 +117,21 @@ mod tests {
         assert_eq!(of(&[b"SET", b"job:7", b"x"]), Footprint::writing(key()));
         assert_eq!(of(&[b"EVALSHA", b"ab", b"0"]), Footprint::Unknown);
         assert!(of(&[b"PING"]).is_empty());
+    }
+
+    #[test]
+    fn a_cache_write_is_unconditional_and_expires_soon() {
+        for (text, expected) in [
+            ("SET a 1 ex 60", true),
+            ("PSETEX a 60000 1", true),
+            ("SET a 1", false),
+            ("SET a 1 EX 60 NX", false),
+            ("SET a 1 NX EX 60", false),
+            ("SETEX a 31536000 1", false),
+        ] {
+            let words: Vec<_> = text.split(' ').map(str::as_bytes).collect();
+            assert_eq!(is_cache_write(&Command::new(&words)), expected, "{text}");
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rehearsal_core::evidence::interned;
 use rehearsal_core::redact::{Redactor, redactor};
-use rehearsal_core::state::{Record, Store, StoreKind, is_file_address};
+use rehearsal_core::state::{MAX_CACHE_LIFETIME, Record, Store, StoreKind, is_file_address};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
@@ -18,9 +18,6 @@ use super::pattern::words;
 
 /// A shorter generated name is more likely a serial number or a date than a random ID.
 const MIN_RANDOM_LEN: usize = 16;
-
-/// A key that lives longer than this holds data. It is not a cache or a lock.
-const MAX_CACHE_LIFETIME: Duration = Duration::from_hours(31 * 24);
 
 /// The leaf for the remaining lifetime of a key that holds data, rounded to whole days.
 const LIFETIME: &str = "expires_in_days";

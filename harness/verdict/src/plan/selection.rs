@@ -6,6 +6,8 @@
 //! | A read | One error for each actor and dependency |
 //! | A worker library's own call | The same, but for only one kind of message |
 //! | A call of a job that runs alike for several samples | The same, but for only one sample |
+//! | A call with which many routes begin | The same, but for only one route |
+//! | A write that fills a cache | A kill, and one error after each effect |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +17,14 @@ use rehearsal_manifest::sample::is_sample;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
 use crate::model::point::{CrashPoint, TestCase};
-use crate::plan::race::{is_read, is_write};
+use crate::plan::race::{conflict, is_read, is_write};
 use crate::plan::{TestPlan, priority};
 
 /// A fault in the second round of a loop already leaves a part of the work done.
 const MAX_SAMPLED_ROUNDS: u32 = 2;
+/// Two routes can begin with the same query, and each handle its errors in its own way. Calls that more routes
+/// share come from middleware.
+const MIN_SHARING_ROUTES: usize = 3;
 
 /// Removes the tests that rarely show anything that the others do not.
 pub(crate) fn reduce(plan: &mut TestPlan) {
@@ -31,6 +36,7 @@ pub(crate) fn reduce(plan: &mut TestPlan) {
             !is_repeated_job(test, plan)
                 && !is_late_in_loop(test)
                 && selection.admit(test, plan.flow_of(test))
+                && !is_in_middleware(test, &all, plan)
         })
         .collect();
     // A fault that was asked for must be tried on each process, even on one that only reads.
@@ -87,6 +93,73 @@ fn is_repeated_job(test: &TestCase, plan: &TestPlan) -> bool {
     earlier.any(|flow| sampled_work(flow, &point.process).as_ref() == Some(&own))
 }
 
+/// Returns whether `test` hits a sampled request in calls with which the requests of many routes begin, and
+/// an earlier sample has that test among `all`.
+fn is_in_middleware(test: &TestCase, all: &[TestCase], plan: &TestPlan) -> bool {
+    let own = plan.flow_of(test);
+    let is_sampled = |flow: &Flow| flow.kind.as_deref().is_some_and(is_sample);
+    let server = own.route.as_ref().filter(|_| is_sampled(own));
+    let Some((server, _)) = server.filter(|(server, _)| server.as_str() == test.site.owner())
+    else {
+        return false;
+    };
+    // Nothing durable lies between the points of a kill, so the first one stands for all.
+    let starts = test.points().filter_map(|point| own.up_to(point));
+    let start = match test.fault {
+        FaultKind::Kill => starts.min_by_key(Vec::len),
+        _ => starts.max_by_key(Vec::len),
+    };
+    let Some(start) = start.filter(|calls| calls.iter().all(|call| call.kind != CallKind::Enqueue))
+    else {
+        return false;
+    };
+    let mut sharing = plan.flows.iter().filter(|flow| {
+        is_sampled(flow)
+            && flow
+                .calls_of(server.as_str())
+                .take(start.len())
+                .eq(start.iter().copied())
+    });
+    let routes: BTreeSet<_> = sharing
+        .clone()
+        .filter_map(|flow| flow.route.as_ref())
+        .collect();
+    let has_twin = |first: &Flow| {
+        all.iter().any(|other| {
+            other.kind == first.kind && other.fault == test.fault && other.site == test.site
+        })
+    };
+    routes.len() >= MIN_SHARING_ROUTES
+        && !test.races_its_job
+        && sharing
+            .next()
+            .is_some_and(|first| first.kind != own.kind && has_twin(first))
+}
+
+/// Returns whether the last of `calls` only fills a cache, whose state could give no more than a note.
+///
+/// A key that was checked before may be a marker or a lock. It is a cache only if the actor has looked
+/// elsewhere in between, and has had no effect there.
+fn fills_cache(calls: &[&FlowCall]) -> bool {
+    let Some((write, earlier)) = calls.split_last() else {
+        return false;
+    };
+    let check = earlier
+        .iter()
+        .rposition(|call| is_read(call) && conflict(call, write));
+    write.call.facts.is_cache_write()
+        && check
+            .map(|check| &earlier[check + 1..])
+            .is_none_or(|between| {
+                between
+                    .iter()
+                    .any(|call| is_read(call) && call.call.dependency != write.call.dependency)
+                    && !between
+                        .iter()
+                        .any(|call| has_effect(call) && !call.call.facts.is_cache_write())
+            })
+}
+
 /// Returns the calls of `process` if `flow` is that of a sample, and the process takes a job with a name.
 fn sampled_work<'f>(flow: &'f Flow, process: &'f RoleName) -> Option<Vec<&'f FlowCall>> {
     flow.kind.as_deref().filter(|kind| is_sample(kind))?;
@@ -104,6 +177,8 @@ type Actor = (Option<String>, RoleName, usize);
 #[derive(Default)]
 struct Selection {
     reads: BTreeSet<(FaultKind, Actor, DependencyName)>,
+    /// Each actor with the number of its effects before a cache write that gets an error.
+    cache_writes: BTreeSet<(Actor, usize)>,
     library_points: BTreeSet<(FaultKind, CrashPoint)>,
 }
 
@@ -127,10 +202,26 @@ impl Selection {
         let is_uncommitted = |call: &FlowCall| call.kind == CallKind::Read && is_write(call);
         let is_between_writes =
             is_uncommitted(target) && earlier.last().copied().is_some_and(is_uncommitted);
+        let only_fills_cache = !is_library(flow, target)
+            && test
+                .points()
+                .all(|point| flow.up_to(point).is_some_and(|calls| fills_cache(&calls)));
+        let deliveries = earlier.iter().filter(|call| call.kind.is_delivery());
+        let actor = (test.kind.clone(), point.process.clone(), deliveries.count());
         let is_useful = match test.fault {
             // No proxy sees the state that these jobs share.
             FaultKind::Race if test.in_one_process => true,
             FaultKind::Race if test.races_its_job => return true,
+            FaultKind::Race | FaultKind::Redelivered | FaultKind::LostReply if only_fills_cache => {
+                false
+            }
+            // A job that fails here has had these effects, and its retry may repeat them.
+            FaultKind::Rejected if only_fills_cache => {
+                let effects = earlier
+                    .iter()
+                    .filter(|call| has_effect(call) && !call.call.facts.is_cache_write());
+                self.cache_writes.insert((actor, effects.count()))
+            }
             // An equal actor sees the same at the commit, and takes its locks in the same order.
             FaultKind::Race | FaultKind::Redelivered
                 if is_between_writes && test.against.is_none() =>
@@ -159,11 +250,6 @@ impl Selection {
             // At a library's call, the job has not begun or is over, and a kill repeats as much of it.
             FaultKind::Redelivered => !only_reads && !is_library(flow, target),
             FaultKind::Rejected | FaultKind::LostRequest | FaultKind::Unavailable if only_reads => {
-                let deliveries = earlier
-                    .iter()
-                    .filter(|call| call.kind.is_delivery())
-                    .count();
-                let actor = (test.kind.clone(), point.process.clone(), deliveries);
                 // A call such as `PING` or `begin` only prepares a connection.
                 is_read(target)
                     && self
@@ -320,6 +406,43 @@ mod tests {
         assert!(Selection::default().admit(&merged, &plan.flows[0]));
         // Kills are not merged across calls if the system writes files.
         assert!(Selection::default().admit(single, &server));
+    }
+
+    #[test]
+    fn a_cache_write_gets_one_error_after_each_effect_and_no_race() {
+        let calls = "update a, SETEX x, SETEX y, update b, SETEX z";
+        assert_eq!(
+            kept(FaultKind::Rejected, calls, &["pay"]),
+            "update a, SETEX x, update b, SETEX z"
+        );
+        assert_eq!(kept(FaultKind::Race, calls, &["pay"]), "update a, update b");
+    }
+
+    #[test]
+    fn a_key_that_guards_an_effect_is_not_a_cache() {
+        let fills = |calls| fills_cache(&Vec::from_iter(&flow(calls).calls));
+        assert!(fills("GET x, select from a, SETEX x"));
+        assert!(!fills("GET x, SETEX x"));
+        assert!(!fills("GET x, select from a, POST /mail, SETEX x"));
+        assert!(!fills("GET x, select from a, SET x"));
+    }
+
+    #[test]
+    fn the_calls_with_which_many_routes_begin_are_tested_once() {
+        let count = |routes: &[&str]| {
+            let mut all = TestPlan::default();
+            for route in routes {
+                let calls = format!("update users, update {route}");
+                let mut one = plan(FaultKind::Rejected, &calls, &[&format!("{route}#request1")]);
+                one.flows[0].route = Some(("worker".into(), (*route).to_owned()));
+                all.flows.extend(one.flows);
+                all.tests.extend(one.tests);
+            }
+            reduce(&mut all);
+            all.tests.len()
+        };
+        assert_eq!(count(&["a", "b"]), 4);
+        assert_eq!(count(&["a", "b", "c"]), 4);
     }
 
     #[test]
