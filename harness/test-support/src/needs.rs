@@ -26,6 +26,8 @@ pub enum Requirement {
     /// An editor with a client for language servers.
     Neovim,
     Go,
+    Node,
+    Ruby,
     /// Permission to create PID and mount namespaces.
     Namespaces,
     /// A kernel with Landlock.
@@ -46,6 +48,8 @@ impl Requirement {
             Self::Chromium => "chromium",
             Self::Neovim => "neovim",
             Self::Go => "go",
+            Self::Node => "node",
+            Self::Ruby => "ruby",
             Self::Namespaces => "namespaces",
             Self::Landlock => "landlock",
             Self::Packages => "packages",
@@ -104,6 +108,16 @@ pub fn chromium() -> Option<&'static str> {
 /// Returns whether Go is installed. If not, reports the test as skipped.
 pub fn go() -> bool {
     Requirement::Go.is_met_by(Command::new("go").arg("version"))
+}
+
+/// Returns whether Node.js is installed. If not, reports the test as skipped.
+pub fn node() -> bool {
+    Requirement::Node.is_met_by(Command::new("node").arg("--version"))
+}
+
+/// Returns whether Ruby is installed. If not, reports the test as skipped.
+pub fn ruby() -> bool {
+    Requirement::Ruby.is_met_by(Command::new("ruby").arg("--version"))
 }
 
 /// Returns whether `rabbitmq-server` is installed. If not, reports the test as skipped.
