@@ -170,6 +170,8 @@ impl Recorder {
         let rehearse = || {
             // The hooks need snapshots of their own, which pay off only if several kinds use them.
             let mut context = self.context.careful();
+            // The control runs have noted the same files.
+            context.file_logs = None;
             if self.behavior.flows.len() > 1 {
                 context.snapshots.clone_from(&self.context.snapshots);
             }
