@@ -652,12 +652,16 @@ impl<'a> Group<'a> {
     fn needs_only_retry_too(&self, other: &Self) -> bool {
         let needs_only_retry = |group: &Self| {
             let member = group.explainer();
+            // A fault in a job that another has enqueued gets no second delivery.
+            let chances = group.outcomes().flat_map(|outcome| &outcome.second_chance);
+            let chances: Vec<_> = chances.collect();
             member.diagnosis.shape() == Some(Shape::ErrorNotRetried)
                 && member.diagnosis.owner == Owner::Application
                 && !group.is_warning()
-                && group
-                    .outcomes()
-                    .all(|outcome| outcome.second_chance == Some(SecondChance::RetryIsSafe))
+                && !chances.is_empty()
+                && chances
+                    .iter()
+                    .all(|chance| **chance == SecondChance::RetryIsSafe)
         };
         needs_only_retry(self)
             && needs_only_retry(other)

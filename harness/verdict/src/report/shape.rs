@@ -634,6 +634,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
                 let is_log = is_insert && self.has_earlier_write();
                 has_intermediate_status(difference)
                     && !is_log
+                    // A status that does not keep a second delivery from its work claims nothing.
+                    && example.second_chance != Some(SecondChance::RetryIsSafe)
                     && self
                         .rest
                         .iter()
@@ -1109,6 +1111,19 @@ mod tests {
             diagnose(&calls, lost),
             "claim-not-released receive (library)"
         );
+    }
+
+    #[test]
+    fn a_status_is_not_a_claim_if_a_retry_gets_past_it() {
+        let calls = flow("receive, update z, POST /a, update z, ack");
+        let mut stuck = failed(after(Kill, "update z"), &[(Missing, "partner/a")]);
+        stuck.differences.push(status("z", "sending"));
+        let is_claim = |outcome| diagnose(&calls, outcome).starts_with("claim-not-released");
+        let repaired = Outcome {
+            second_chance: Some(SecondChance::RetryIsSafe),
+            ..stuck.clone()
+        };
+        assert_eq!([stuck, repaired].map(is_claim), [true, false]);
     }
 
     #[test]
