@@ -36,7 +36,8 @@ pub enum Progress<'a> {
     UnusableCache(&'a io::Error),
     /// The results cannot be saved for a later run.
     NotSaved(&'a io::Error),
-    /// The control runs are about to start. If there are saved results, this says which are used.
+    /// The control runs are about to start. If there are saved results, this says which are used. With
+    /// `--job`, only the plan knows that.
     Controls(Option<&'a Reuse>),
     /// A control run has failed, which forking may have caused. All of them start again without it.
     FreshControls,
@@ -115,7 +116,9 @@ fn run(
     });
     let (mut recording, prepared) = loop {
         let reuse = earlier.as_ref().map(|earlier| &earlier.reuse);
-        on_progress(Progress::Controls(reuse));
+        on_progress(Progress::Controls(
+            reuse.filter(|_| request.job_names.is_empty()),
+        ));
         let (context, first) = run_first_controls(
             environment,
             request,

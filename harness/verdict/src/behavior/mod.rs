@@ -186,6 +186,10 @@ impl Behavior {
             .expect("there is a kind of message");
         coverage.jobs = self.job_coverage();
         coverage.reuse.clone_from(&self.reuse);
+        if coverage.jobs.is_selection {
+            let is_tested = |kind: &_| flows.iter().any(|flow| flow.kind == *kind);
+            coverage.reuse.retain(is_tested);
+        }
         coverage.equivalent_kinds.clone_from(&self.equivalent_kinds);
         baseline.record_comparison(manifest, &mut coverage);
         let uncompared = uncompared::find(manifest, flows, &coverage);

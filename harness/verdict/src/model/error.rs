@@ -68,7 +68,7 @@ pub enum JudgeError {
     #[error("no action or sample leads to the job `{name}`")]
     UnknownJob {
         name: String,
-        /// The name of a sampled job that is `name` with its module.
+        /// The name of a sampled job that is `name` with its module, or of the kind that `name` mentions.
         full_name: Option<String>,
     },
     /// The manifest has only samples, and none of them works.
@@ -84,7 +84,9 @@ impl JudgeError {
     pub fn unknown_job<'a>(name: String, kinds: impl Iterator<Item = &'a String>) -> Self {
         let suffix = format!(".{name}");
         let mut jobs = kinds.filter_map(|kind| kind.split(SEPARATOR).next());
-        let full_name = jobs.find(|job| job.ends_with(&suffix)).map(str::to_owned);
+        // A finding calls a job without a name `PROCESS (KIND)`.
+        let is_meant = |job: &&str| job.ends_with(&suffix) || name.ends_with(&format!(" ({job})"));
+        let full_name = jobs.find(is_meant).map(str::to_owned);
         Self::UnknownJob { name, full_name }
     }
 
@@ -162,7 +164,7 @@ impl JudgeError {
                 ..
             } => return Some(format!("did you mean `{full_name}`?")),
             Self::UnknownJob { .. } => {
-                "use the name under which the library registers the job, or that of a file in rehearsal-samples without `.json`"
+                "use the name under which the library registers the job, a key of `messages.kinds`, or the name of a file in rehearsal-samples without `.json`"
             }
             Self::UnknownPoint(_) => {
                 "copy the whole command from the `rerun:` line of the failure; if your fix has changed the calls, run `rehearse explore` without `--point`"
@@ -222,6 +224,7 @@ mod tests {
         let kinds = ["shop.reship#1", "shop.ship#request1"].map(str::to_owned);
         let help = |name: &str| JudgeError::unknown_job(name.to_owned(), kinds.iter()).help();
         assert_eq!(help("ship").unwrap(), "did you mean `shop.ship`?");
+        assert_eq!(help("worker (shop.ship)"), help("ship"));
         assert!(!help("hip").unwrap().contains("did you mean"));
     }
 }

@@ -16,6 +16,7 @@ use crate::model::point::TestCase;
 
 /// The result of one test.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Outcome {
     /// The fault, and the place at which it was injected.
     pub test: TestCase,

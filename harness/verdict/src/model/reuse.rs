@@ -34,6 +34,15 @@ impl Reuse {
         self.reruns.entry(cause).or_default().insert(kind.clone());
     }
 
+    /// Leaves out the kinds that are not `is_tested`. With `--job`, those have only control runs.
+    pub(crate) fn retain(&mut self, is_tested: impl Fn(&Kind) -> bool) {
+        self.kinds.retain(&is_tested);
+        self.reruns.retain(|_, kinds| {
+            kinds.retain(&is_tested);
+            !kinds.is_empty()
+        });
+    }
+
     /// Returns labeled lines. Unless they are `in_full`, long lists are shortened.
     pub fn facts(&self, in_full: bool) -> Vec<(&'static str, String)> {
         let list = |kinds: &BTreeSet<Kind>| {
@@ -76,6 +85,9 @@ mod tests {
         let facts = reuse.facts(false);
         assert!(facts[0].1.starts_with("the tests of `ship`, from"));
         assert_eq!(facts[1].1, "the tests of `pay`, because pay.py has changed");
+        let mut selected = reuse.clone();
+        selected.retain(|kind| *kind == ship);
+        assert_eq!(selected.facts(false).len(), 1);
         reuse.rerun(&ship, "pay.py has changed".to_owned());
         assert_eq!(
             reuse.facts(false),

@@ -85,15 +85,18 @@ impl<'a> ProgressPrinter<'a> {
                 limit,
             } => {
                 self.plan = plan.clone();
-                if reused == selected && reused > 0 {
-                    return;
-                }
                 self.update_bar(done, selected - reused, String::new());
-                let mut text = describe_plan(plan, selected, done, duration);
-                if reused > 0 {
-                    let _ = write!(text, ", {} of them to run", selected - reused);
+                let coverage = &plan.coverage;
+                let reuse = Some(&coverage.reuse).filter(|_| coverage.jobs.is_selection);
+                let mut text = self.describe_reuse(reuse);
+                if reused < selected || reused == 0 {
+                    text += &describe_plan(plan, selected, done, duration);
+                    if reused > 0 {
+                        let _ = write!(text, ", {} of them to run", selected - reused);
+                    }
+                    let _ = writeln!(text, ", {}", describe_estimate(estimate, limit));
                 }
-                format!("{text}, {}\n", describe_estimate(estimate, limit))
+                text
             }
             Progress::Suspected(_) if self.sql == SqlDetail::Short => return,
             Progress::Suspected(suspicion) => self.describe_suspicion(suspicion),
@@ -114,14 +117,18 @@ impl<'a> ProgressPrinter<'a> {
         }
     }
 
-    fn describe_controls(&self, reuse: Option<&Reuse>) -> String {
+    fn describe_reuse(&self, reuse: Option<&Reuse>) -> String {
         let facts = reuse
             .into_iter()
             .flat_map(|reuse| reuse.facts(self.sql == SqlDetail::Full));
         let lines: Vec<_> = facts
             .map(|(label, text)| format!("{label}: {text}\n"))
             .collect();
-        let mut text = printable(&lines.concat());
+        printable(&lines.concat())
+    }
+
+    fn describe_controls(&self, reuse: Option<&Reuse>) -> String {
+        let mut text = self.describe_reuse(reuse);
         let status = "running the system without faults";
         match &self.bar {
             _ if reuse.is_some_and(|reuse| reuse.reruns.is_empty()) => {}
