@@ -37,6 +37,7 @@ impl Case {
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.current_dir(self.project()).env("PATH", &self.path);
+        command.env("REHEARSE_RESULTS", self.root.path());
         command
     }
 

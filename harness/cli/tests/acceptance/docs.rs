@@ -80,6 +80,7 @@ impl Shell {
             .current_dir(directory)
             .env("SHELL_STATE", self.files.path().join("state"))
             .env("BINARY_UNDER_TEST", env!("CARGO_BIN_EXE_rehearse"))
+            .env("REHEARSE_RESULTS", self.files.path())
             .env("REHEARSE_COLOR", "never")
             .env_remove("GITHUB_ACTIONS")
             .env_remove("GITHUB_STEP_SUMMARY")

@@ -58,6 +58,7 @@ impl Desk {
             .args(arguments)
             .current_dir(self.root.path())
             .env("PATH", &self.path)
+            .env("REHEARSE_RESULTS", self.root.path())
             .output()
             .unwrap()
     }

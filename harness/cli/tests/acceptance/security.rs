@@ -65,6 +65,7 @@ impl Project {
         command.env_remove("GITHUB_ACTIONS");
         command.env_remove("GITHUB_STEP_SUMMARY");
         command.env("NO_COLOR", "1");
+        command.env("REHEARSE_RESULTS", self.0.path());
         command
     }
 

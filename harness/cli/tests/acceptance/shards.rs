@@ -35,6 +35,9 @@ impl Project {
     fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_rehearse"));
         command.args(arguments.split(' ')).current_dir(&self.root);
+        // These tests interrupt and compare runs, so each must really run.
+        let results = tempfile::tempdir_in(self.root.path()).unwrap();
+        command.env("REHEARSE_RESULTS", results.keep());
         command
     }
 

@@ -13,6 +13,7 @@ use crate::wording::assert_wording;
 fn rehearse(directory: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rehearse"));
     command.current_dir(directory);
+    command.env("REHEARSE_RESULTS", directory);
     for name in ["GITHUB_ACTIONS", "GITHUB_STEP_SUMMARY", "REHEARSE_REPORTS"] {
         command.env_remove(name);
     }

@@ -84,6 +84,7 @@ impl Sandbox {
                 command.env_remove(name);
             }
         }
+        command.env("REHEARSE_RESULTS", directory);
         command
     }
 

@@ -6,7 +6,7 @@
 //! run. It is valid only while the files that they then used stay the same.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,9 @@ const MAX_ENTRIES: usize = 8;
 
 /// The subdirectories of the user's cache, for prepared databases and for the results of explorations.
 const PREPARED: &str = "prepared";
-pub(super) const RESULTS: &str = "results";
+const RESULTS: &str = "saved-results";
+/// The variable that names another directory for [`RESULTS`].
+const RESULTS_VARIABLE: &str = "REHEARSE_RESULTS";
 pub(super) const NO_DIRECTORY: &str = "neither XDG_CACHE_HOME nor HOME is set";
 const DATA: &str = "data";
 /// The directory in an entry that has the written files.
@@ -174,13 +176,19 @@ impl Cache {
 
 /// Removes all cached databases and results, unless a run is using them. Returns the removed paths.
 pub fn clean_cache(variables: &Variables) -> io::Result<Vec<PathBuf>> {
+    let prepared = cache_directory(variables).map(|directory| directory.join(PREPARED));
     let mut removed = Vec::new();
-    if let Some(directory) = cache_directory(variables) {
-        for name in [PREPARED, RESULTS] {
-            removed.extend(CacheDirectory::clear(&directory.join(name))?);
-        }
+    for directory in prepared.into_iter().chain(results_directory(variables)) {
+        removed.extend(CacheDirectory::clear(&directory)?);
     }
     Ok(removed)
+}
+
+pub(super) fn results_directory(variables: &Variables) -> Option<PathBuf> {
+    let chosen = variables.get(OsStr::new(RESULTS_VARIABLE));
+    // Eviction removes subdirectories, so the cache never is a directory that the user has named.
+    let chosen = chosen.and_then(|directory| std::path::absolute(directory).ok());
+    Some(chosen.or_else(|| cache_directory(variables))?.join(RESULTS))
 }
 
 /// Returns the variables that the processes inherit, and that can change a result.

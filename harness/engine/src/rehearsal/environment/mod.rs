@@ -318,8 +318,8 @@ impl Environment {
         if self.has_containers {
             return Err("the processes run in containers".to_owned());
         }
-        let directory = deployment::cache_directory(self.registry().environment());
-        Ok(directory.ok_or(cache::NO_DIRECTORY)?.join(cache::RESULTS))
+        let directory = cache::results_directory(self.registry().environment());
+        Ok(directory.ok_or(cache::NO_DIRECTORY)?)
     }
 
     /// Returns what every result depends on apart from files. Each key is a noun that names its value.
