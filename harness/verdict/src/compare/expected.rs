@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
 use super::filter::{Filter, skeleton_address};
-use super::item::{Item, Period, State, StoreId, subtract, text};
+use super::item::{Item, Period, State, StoreId, subtract, text, without_generated};
 use super::pattern::{Bindings, Part, Pattern, bare_id, parse_time, words};
 
 /// A time that is further ahead than this many seconds is data rather than a timer.
@@ -54,11 +54,15 @@ impl Unordered {
         for (run, [items, _]) in runs.iter().enumerate() {
             for item in items {
                 for (path, elements) in item.arrays() {
-                    let mut sorted = elements.clone();
-                    sorted.sort();
-                    let entry = orders.entry((&item.store, path, sorted));
-                    entry.or_insert_with(|| vec![BTreeSet::new(); runs.len()])[run]
-                        .insert(elements);
+                    // A set can have a generated element, such as the tag `worker_id=…`.
+                    let stripped = elements.iter().map(without_generated).collect();
+                    for elements in [stripped, elements] {
+                        let mut sorted = elements.clone();
+                        sorted.sort();
+                        let entry = orders.entry((&item.store, path, sorted));
+                        entry.or_insert_with(|| vec![BTreeSet::new(); runs.len()])[run]
+                            .insert(elements);
+                    }
                 }
             }
         }

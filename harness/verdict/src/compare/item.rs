@@ -113,6 +113,16 @@ fn masked(redactor: &Redactor, path: &str, value: &Value) -> Value {
 /// The leaves of one array element: their paths inside the element, and their values as JSON.
 pub(super) type Element<'i> = Vec<(&'i str, String)>;
 
+/// Returns `element` without its IDs and times, so that it is the same in every run.
+pub(super) fn without_generated<'i>(element: &Element<'i>) -> Element<'i> {
+    let strip = |(path, value): &(&'i str, String)| {
+        let tokens = value.split(|c: char| !c.is_alphanumeric() && c != '-');
+        let kept: Vec<&str> = tokens.filter(|token| !is_generated(token)).collect();
+        (*path, kept.join(" "))
+    };
+    element.iter().map(strip).collect()
+}
+
 /// All durable state of a deployment at one moment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct State {
@@ -316,7 +326,7 @@ impl Item {
     pub(super) fn sort_array(&mut self, path: &str) {
         let elements = self.arrays().remove(path).unwrap_or_default();
         let mut elements: Vec<_> = elements.into_iter().zip(0_usize..).collect();
-        elements.sort();
+        elements.sort_by_cached_key(|(element, _)| (without_generated(element), element.clone()));
         let mut moves = Vec::new();
         for (new, (element, old)) in elements.iter().enumerate() {
             let at = |index: &usize, rest| format!("{path}[{index}]{rest}");

@@ -175,6 +175,15 @@ fn the_order_of_an_array_matters_unless_it_varies_without_faults() {
 }
 
 #[test]
+fn an_array_with_a_generated_element_can_have_a_varying_order() {
+    let one = json!(["id=d0d6e449-2c2c-4d66", "a", "b"]);
+    let other = json!(["b", "a", "id=bde1c999-2ffc-4e62"]);
+    let accepts = |actual| accepts(one.clone(), other.clone(), actual);
+    assert!(accepts(json!(["a", "id=ae6bf6ca-c325-40c1", "b"])));
+    assert!(!accepts(json!(["a", "id=ae6bf6ca-c325-40c1", "a"])));
+}
+
+#[test]
 fn a_value_that_all_messages_share_may_change() {
     let run = |one: u32, other: u32| json!({"t": [{"id": 1, "pid": one}, {"id": 2, "pid": other}]});
     let runs = [state(&run(41_000, 41_000)), state(&run(52_000, 52_000))];
