@@ -15,7 +15,9 @@ def send(url, sql):
 
 
 if __name__ == "__main__":
-    options = ["--no-defaults", f"--datadir={os.getcwd()}/data", "--innodb-log-file-size=8M"]
+    # A server deletes the temporary files of any other that has the same directory.
+    os.mkdir("tmp")
+    options = ["--no-defaults", f"--datadir={os.getcwd()}/data", f"--tmpdir={os.getcwd()}/tmp", "--innodb-log-file-size=8M"]
     subprocess.run(["/usr/bin/mariadb-install-db", *options, "--auth-root-authentication-method=normal"], check=True, capture_output=True)
     port = free_port()
     serve(["/usr/sbin/mariadbd", *options, f"--user={getpass.getuser()}", f"--port={port}", "--bind-address=127.0.0.1", "--socket=socket"])
