@@ -1,0 +1,5 @@
+production:
+  adapter: postgresql
+  host: localhost
+  database: shop
+  pool: 12
