@@ -28,7 +28,6 @@ use crate::saved::Earlier;
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
 use crate::system::file_logs::FileLogs;
-use crate::system::on_demand::OnDemand;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
@@ -236,7 +235,6 @@ pub(crate) fn new_context(
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
         refused_connections: Refusals::default(),
         file_logs: None,
-        on_demand: OnDemand::default(),
     };
     (context, sender)
 }

@@ -1,12 +1,10 @@
 //! Where the time of an exploration has gone.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-
-use rehearsal_core::ids::Incarnation;
 
 use crate::system::clock::now;
 
@@ -16,7 +14,6 @@ pub(crate) enum Part {
     Controls,
     FurtherControls,
     Start,
-    Reset,
     Fault,
     Settle,
     Watch,
@@ -32,7 +29,6 @@ impl Part {
             Self::Controls => "control runs",
             Self::FurtherControls => "further control runs",
             Self::Start => "start",
-            Self::Reset => "reset",
             Self::Fault => "workload and fault",
             Self::Settle => "restart and settle",
             Self::Watch => "watch for late work",
@@ -82,7 +78,6 @@ pub(crate) struct CpuMeter {
     part: Cell<Part>,
     /// The time of each thread that has been counted.
     counted: RefCell<BTreeMap<u32, Duration>>,
-    started: RefCell<BTreeSet<Incarnation>>,
 }
 
 impl CpuMeter {
@@ -91,7 +86,6 @@ impl CpuMeter {
             timings: timings.clone(),
             part: Cell::new(part),
             counted: RefCell::default(),
-            started: RefCell::default(),
         }
     }
 
@@ -113,11 +107,7 @@ impl CpuMeter {
         }
     }
 
-    /// Counts the processes that have not been counted before.
-    pub(crate) fn add_starts(&self, processes: impl Iterator<Item = Incarnation>) {
-        let mut started = self.started.borrow_mut();
-        let new = processes.filter(|process| started.insert(process.clone()));
-        let count = new.count();
+    pub(crate) fn add_starts(&self, count: usize) {
         self.timings.records().starts += count;
     }
 }
@@ -201,13 +191,7 @@ mod tests {
         };
         meter.switch(Part::Horizon, threads(&[(1, 1)]));
         meter.switch(Part::Stop, threads(&[(1, 3), (2, 1)]));
-        let start = |start| Incarnation {
-            role: "worker".into(),
-            instance: 1,
-            start,
-        };
-        // The second test on a deployment has the same process.
-        meter.add_starts([1, 2, 2].map(start).into_iter());
+        meter.add_starts(2);
         for part in [Part::Horizon, Part::Start, Part::Horizon, Part::Horizon] {
             timings.clone().add(part, Duration::from_secs(2));
             timings.explain_horizon("kill".to_owned(), "orders differs".to_owned());

@@ -13,4 +13,3 @@ pub(crate) mod retry_traces;
 mod second_chance;
 pub mod standing;
 pub mod test;
-mod warm;
