@@ -83,6 +83,8 @@ struct Shared {
     logs: BTreeMap<usize, Notes>,
     /// The processes that have deferred reports.
     unflushed: BTreeSet<i32>,
+    /// Those that have sent them.
+    flushed: BTreeSet<i32>,
     branches: usize,
 }
 
@@ -139,6 +141,14 @@ impl FileLog {
     /// Returns whether the process with this ID has deferred reports.
     pub fn awaits_reports(&self, process: i32) -> bool {
         self.shared().unflushed.contains(&process)
+    }
+
+    /// Expects further reports from a process that has sent its deferred ones, and now runs another test.
+    pub fn await_more_reports(&self, process: i32) {
+        let mut shared = self.shared();
+        if shared.flushed.remove(&process) {
+            shared.unflushed.insert(process);
+        }
     }
 
     /// Records that such a process has not answered. Each file that it may have loaded then counts as a whole.
@@ -223,7 +233,9 @@ impl FileLogWriter {
                 return;
             }
             "flushed" => {
-                self.log.shared().unflushed.remove(&process);
+                let mut shared = self.log.shared();
+                shared.unflushed.remove(&process);
+                shared.flushed.insert(process);
                 return;
             }
             "loaded" => {
@@ -308,6 +320,10 @@ mod tests {
             writer.note(1, path.into(), Checked);
         }
         assert!(!log.awaits_reports(1));
+        for process in [1, 3] {
+            log.await_more_reports(process);
+        }
+        assert!(log.awaits_reports(1) && !log.awaits_reports(3));
         assert_eq!(["/app.js", "/served.js"].map(is_explained), [true, false]);
         log.record_missing_reports();
         assert!(!is_explained("/app.js"));

@@ -23,6 +23,7 @@ use crate::exploration::Exploration;
 use crate::observe::control::loads;
 use crate::observe::recorder::{FirstRuns, Recorder, SavedRecording, run_first_controls, run_jobs};
 use crate::results::{OutcomeLog, Outcomes, save_recording};
+use crate::run::pool::Pool;
 use crate::run::tester::{Tested, Tester, run_concurrent};
 use crate::run::trial::{Inspection, Suspicion};
 use crate::saved::{self, Results, Saved};
@@ -56,6 +57,11 @@ pub enum Progress<'a> {
         estimate: Duration,
         /// The time after which no more tests start.
         limit: Option<Duration>,
+    },
+    /// The tests of a kind of message no longer run on the processes of earlier tests.
+    NoReuse {
+        kind: Option<&'a str>,
+        reason: &'a str,
     },
     /// A test has a wrong state, but is not over yet.
     Suspected(&'a Suspicion),
@@ -383,20 +389,30 @@ impl Run<'_> {
             }
         }
         // Pairs have an order of their own.
-        if tests.iter().all(|test| test.then.is_none()) {
-            selection::order(&mut pending, plan);
-        }
+        let rounds = if tests.iter().all(|test| test.then.is_none()) {
+            selection::rounds(pending, plan)
+        } else {
+            vec![pending]
+        };
+        let pool = Pool::default();
         let deadline = request.until.map(|until| self.started + until);
         let on_progress = RefCell::new(&mut *self.on_progress);
         let environment = &self.recorder.context.environment;
         let on_tick = || {
+            for (kind, reason) in pool.take_stops() {
+                on_progress.borrow_mut()(Progress::NoReuse {
+                    kind: kind.as_deref(),
+                    reason: &reason,
+                });
+            }
             let suspicions = self.suspicions.try_iter();
             for suspicion in suspicions.filter(|_| environment.check_disks().is_ok()) {
                 on_progress.borrow_mut()(Progress::Suspected(&suspicion));
             }
         };
-        for (index, Tested { recorded, outcome }) in
-            self.tester.run_tests(&pending, deadline, None, on_tick)
+        for (index, Tested { recorded, outcome }) in self
+            .tester
+            .run_tests(&rounds, deadline, &pool, None, on_tick)
         {
             // A full disk may have caused this outcome, so it is neither shown nor saved for `--resume`.
             if environment.check_disks().is_err() {

@@ -70,7 +70,7 @@ impl Drop for LogWriter {
 /// every process has closed the write end.
 #[derive(Debug)]
 pub(crate) struct LogPipe {
-    path: PathBuf,
+    path: Mutex<PathBuf>,
     reader: PipeReader,
     writer: Mutex<LogWriter>,
 }
@@ -82,7 +82,7 @@ impl LogPipe {
         let (reader, input) = io::pipe()?;
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         let pipe = Arc::new(Self {
-            path: path.to_owned(),
+            path: Mutex::new(path.to_owned()),
             reader,
             writer: Mutex::new(writer),
         });
@@ -136,10 +136,25 @@ impl LogPipe {
 
 /// Brings the log at `path` up to date by copying any output that is still waiting in its pipes.
 pub fn flush_log(path: &Path) {
-    let pipes: Vec<_> = lock(&PIPES).iter().filter_map(Weak::upgrade).collect();
-    for pipe in pipes.iter().filter(|pipe| pipe.path == path) {
+    for pipe in pipes_to(path) {
         pipe.copy_available();
     }
+}
+
+/// Sends the further output for the log at `old` to `file`, which is open at `new`.
+pub(crate) fn move_log(old: &Path, new: &Path, file: &File) -> io::Result<()> {
+    for pipe in pipes_to(old) {
+        pipe.copy_available();
+        lock(&pipe.writer).file = file.try_clone()?;
+        new.clone_into(&mut lock(&pipe.path));
+    }
+    Ok(())
+}
+
+fn pipes_to(path: &Path) -> Vec<Arc<LogPipe>> {
+    let mut pipes: Vec<_> = lock(&PIPES).iter().filter_map(Weak::upgrade).collect();
+    pipes.retain(|pipe| *lock(&pipe.path) == path);
+    pipes
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -21,9 +21,9 @@ use tokio::sync::{oneshot, watch};
 
 use self::marker::Marker;
 use self::spawn::{Account, Files, Isolation, Launch, reap};
-use crate::capture::LogPipe;
+use crate::capture::{LogPipe, move_log};
 use crate::exit::ExitOutcome;
-use crate::output::Logs;
+use crate::output::{Logs, open_log};
 use crate::procfs::{self, StartTime};
 use crate::registry::RegistryError;
 use crate::variables::{self, Variables};
@@ -206,8 +206,21 @@ impl Child {
         self.shared.started
     }
 
+    /// Returns the logs with which the process has started.
     pub fn logs(&self) -> &Logs {
         &self.shared.logs
+    }
+
+    /// Makes a host process whose output goes to the log `old` continue in the log `new`.
+    ///
+    /// # Errors
+    /// Fails if `new` cannot be created.
+    pub fn move_log(&self, old: &Path, new: &Path, registry: &Registry) -> io::Result<()> {
+        move_log(old, new, &open_log(new)?)?;
+        registry
+            .log_limiter()
+            .watch(Logs::combined(new), self.exited());
+        Ok(())
     }
 
     pub fn state(&self) -> ProcessState {

@@ -60,13 +60,7 @@ impl Logs {
     }
 
     pub(crate) fn open(&self) -> Result<(LogWriter, LogWriter), (PathBuf, io::Error)> {
-        let open = |path: &Path| {
-            if let Some(parent) = path.parent() {
-                create_output_dir(parent)?;
-            }
-            OpenOptions::new().create(true).append(true).open(path)
-        };
-        let open = |path: &Path| open(path).map_err(|error| (path.to_owned(), error));
+        let open = |path: &Path| open_log(path).map_err(|error| (path.to_owned(), error));
         Ok((
             LogWriter::new(open(&self.stdout)?, self.raw_stdout.clone()),
             LogWriter::new(open(&self.stderr)?, None),
@@ -95,6 +89,13 @@ impl Logs {
             line = line_containing(&self.stderr, text) => line,
         }
     }
+}
+
+pub(crate) fn open_log(path: &Path) -> io::Result<File> {
+    if let Some(parent) = path.parent() {
+        create_output_dir(parent)?;
+    }
+    OpenOptions::new().create(true).append(true).open(path)
 }
 
 fn last_lines(path: &Path, count: usize) -> io::Result<Vec<String>> {

@@ -141,14 +141,14 @@ impl<T: Send + 'static> Scheduler<T> {
     /// Runs `jobs` and returns an iterator over their results, in the order in which they finish.
     /// The iterator ends when all jobs have finished or `cancel` returns `true`.
     ///
-    /// Job IDs must be unique. A job is taken from `jobs` only when it can start. If a job's thread
-    /// cannot be started, its result is an error.
+    /// Job IDs must be unique. A job is taken from `jobs` only when it can start. While other jobs run,
+    /// `jobs` is asked again after a `None`. If a job's thread cannot be started, its result is an error.
     pub fn run<J: FnOnce(&Slot) -> T + Send + 'static>(
         mut self,
         jobs: impl IntoIterator<Item = (usize, J)>,
         cancel: impl Fn() -> bool,
     ) -> impl Iterator<Item = (usize, io::Result<T>)> {
-        let mut jobs = jobs.into_iter().fuse();
+        let mut jobs = jobs.into_iter();
         std::iter::from_fn(move || {
             while !cancel() {
                 while self.has_free_slot()
@@ -203,15 +203,21 @@ impl Slot {
     /// # Errors
     /// If the runtime cannot be started or the job is cancelled.
     pub fn block_on<F: Future>(&self, future: F) -> io::Result<F::Output> {
+        block_on(self.unless_cancelled(future))?
+    }
+
+    /// Runs a future until the job is canceled.
+    ///
+    /// # Errors
+    /// If the job is cancelled.
+    pub async fn unless_cancelled<F: Future>(&self, future: F) -> io::Result<F::Output> {
         let mut cancelled = self.cancelled.clone();
-        block_on(async {
-            tokio::select! {
-                output = future => Ok(output),
-                _ = cancelled.wait_for(|cancelled| *cancelled) => {
-                    Err(io::ErrorKind::Interrupted.into())
-                }
+        tokio::select! {
+            output = future => Ok(output),
+            _ = cancelled.wait_for(|cancelled| *cancelled) => {
+                Err(io::ErrorKind::Interrupted.into())
             }
-        })?
+        }
     }
 }
 
@@ -223,12 +229,31 @@ impl Drop for Slot {
 
 /// Runs a future on a fresh runtime. Any tasks that are still running afterward are dropped.
 pub fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let output = tokio::task::LocalSet::new().block_on(&runtime, future);
-    runtime.shutdown_background();
-    Ok(output)
+    Ok(Runtime::new()?.block_on(future))
+}
+
+/// A runtime whose tasks advance only while a thread is in [`Self::block_on`]. It can move between threads.
+/// Dropping it drops its tasks, and does not wait for blocking ones.
+pub struct Runtime(Option<tokio::runtime::Runtime>);
+
+impl Runtime {
+    pub fn new() -> io::Result<Self> {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        Ok(Self(Some(builder.enable_all().build()?)))
+    }
+
+    pub fn block_on<F: Future>(&self, future: F) -> F::Output {
+        let runtime = self.0.as_ref().expect("only `drop` takes the runtime");
+        tokio::task::LocalSet::new().block_on(runtime, future)
+    }
+}
+
+impl Drop for Runtime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
 /// Runs `task` on a new thread with a fresh runtime. Dropping the future cancels the task and waits

@@ -136,6 +136,7 @@ impl Provider for S3Provider {
         let lease = Buckets {
             service,
             start,
+            saved: OnceLock::new(),
             names: Arc::clone(&self.names),
             prepared: Arc::clone(&self.prepared),
         };
@@ -146,6 +147,7 @@ impl Provider for S3Provider {
 struct Buckets {
     service: Arc<Service>,
     start: Arc<Store>,
+    saved: OnceLock<Store>,
     names: Arc<[String]>,
     prepared: Arc<OnceLock<Store>>,
 }
@@ -176,6 +178,18 @@ impl Lease for Buckets {
                     .map_err(|error| error.to_string())?,
             ])
         })
+    }
+
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        self.saved.get_or_init(|| self.service.store().clone());
+        Box::pin(async { Ok(()) })
+    }
+
+    fn reset(&self) -> BoxFuture<'_, Result<(), String>> {
+        if let Some(saved) = self.saved.get() {
+            self.service.store().clone_from(saved);
+        }
+        Box::pin(async { Ok(()) })
     }
 
     fn keep_prepared(&self) -> bool {

@@ -439,6 +439,10 @@ impl Lease for LeasedQueues {
         })
     }
 
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         Some(self)
     }

@@ -205,6 +205,10 @@ impl Lease for Broker {
         Box::pin(self.flush_declarations())
     }
 
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         Some(self)
     }

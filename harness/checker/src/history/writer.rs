@@ -74,11 +74,8 @@ pub struct HistoryError {
 
 /// The history of one rehearsal.
 pub struct History {
-    started_at: Instant,
     /// Returns the time that the rehearsal has skipped.
     skipped: OnceLock<Box<dyn Fn() -> Duration + Send + Sync>>,
-    path: PathBuf,
-    blob_store: BlobStore,
     inner: Mutex<Inner>,
     last: watch::Sender<u64>,
 }
@@ -86,7 +83,13 @@ pub struct History {
 type Observer = Box<dyn Fn(&Entry) + Send>;
 
 struct Inner {
-    file: File,
+    path: PathBuf,
+    /// `None` once the history is finished.
+    file: Option<File>,
+    blob_store: BlobStore,
+    started_at: Instant,
+    /// The time that had been skipped at `started_at`.
+    skipped_before: Duration,
     count: u64,
     /// The hash of all lines so far.
     digest: Sha256,
@@ -104,6 +107,49 @@ struct Inner {
 }
 
 impl Inner {
+    fn create(directory: &Path, skipped_before: Duration) -> Result<Self, HistoryError> {
+        let path = directory.join("history.jsonl");
+        let created = create_output_dir(directory).and_then(|()| {
+            Ok((
+                File::create(&path)?,
+                BlobStore::new(&directory.join("blobs"))?,
+            ))
+        });
+        let (file, blob_store) = created.map_err(|source| HistoryError {
+            path: path.clone(),
+            source,
+        })?;
+        Ok(Self {
+            path,
+            file: Some(file),
+            blob_store,
+            started_at: Instant::now(),
+            skipped_before,
+            count: 0,
+            digest: Sha256::new(),
+            entries: Vec::new(),
+            compact_at: FIRST_COMPACTION,
+            compactor: Compactor::default(),
+            kinds: KindWriter::default(),
+            texts: FxHashSet::default(),
+            tally: Tally::default(),
+            observers: Vec::new(),
+            stored_blobs: HashSet::new(),
+            write_error: None,
+        })
+    }
+
+    fn store_blob(&mut self, blob: Content, content: &[u8]) -> Content {
+        let long = blob.as_ref().filter(|blob| !blob.is_inline());
+        if let Some(long) = long
+            && self.file.is_some()
+            && self.stored_blobs.insert(long.sha256.clone())
+        {
+            self.blob_store.put(long.sha256.clone(), content.to_vec());
+        }
+        blob
+    }
+
     /// Compacts the entries, and reserves room for the entries that will arrive before the next
     /// compaction.
     fn compact(&mut self) {
@@ -125,46 +171,37 @@ impl History {
     /// # Errors
     /// Fails if the directory or the file cannot be created.
     pub fn create(directory: &Path) -> Result<Self, HistoryError> {
-        let path = directory.join("history.jsonl");
-        let created = create_output_dir(directory).and_then(|()| {
-            Ok((
-                File::create(&path)?,
-                BlobStore::new(&directory.join("blobs"))?,
-            ))
-        });
-        let (file, blob_store) = created.map_err(|source| HistoryError {
-            path: path.clone(),
-            source,
-        })?;
         Ok(Self {
-            started_at: Instant::now(),
             skipped: OnceLock::new(),
-            path,
-            blob_store,
-            inner: Mutex::new(Inner {
-                file,
-                count: 0,
-                digest: Sha256::new(),
-                entries: Vec::new(),
-                compact_at: FIRST_COMPACTION,
-                compactor: Compactor::default(),
-                kinds: KindWriter::default(),
-                texts: FxHashSet::default(),
-                tally: Tally::default(),
-                observers: Vec::new(),
-                stored_blobs: HashSet::new(),
-                write_error: None,
-            }),
+            inner: Mutex::new(Inner::create(directory, Duration::ZERO)?),
             last: watch::Sender::new(0),
         })
+    }
+
+    /// Starts an empty history in `directory`, for another test on the same processes. Returns the
+    /// entries of the old one. Each [`LiveModel`](crate::model::LiveModel) stays with the old history.
+    ///
+    /// # Errors
+    /// Fails if the directory or the file cannot be created.
+    pub fn start_over(&self, directory: &Path) -> Result<Vec<Entry>, HistoryError> {
+        let new = Inner::create(directory, self.skipped())?;
+        let old = std::mem::replace(&mut *self.inner(), new);
+        self.last.send_replace(0);
+        Ok(old.entries)
+    }
+
+    fn skipped(&self) -> Duration {
+        self.skipped
+            .get()
+            .map_or(Duration::ZERO, |skipped| skipped())
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn path(&self) -> &Path {
-        &self.path
+    pub fn path(&self) -> PathBuf {
+        self.inner().path.clone()
     }
 
     /// Appends an event and returns its sequence number.
@@ -177,7 +214,7 @@ impl History {
     }
 
     /// Appends the last line of the file. That line contains a hash of all earlier lines, so that
-    /// readers can detect whether the file was modified.
+    /// readers can detect whether the file was modified. Later entries are kept only in memory.
     pub fn finish(&self) {
         let mut inner = self.inner();
         let digest = hex(&inner.digest.clone().finalize());
@@ -186,6 +223,7 @@ impl History {
             Event::Ended { digest },
             OmittedFields::default(),
         );
+        inner.file = None;
         drop(inner);
         self.last.send_replace(seq);
     }
@@ -217,7 +255,7 @@ impl History {
         };
         let content = redactor().content(&content);
         if let Event::Called { content: value, .. } = &mut call {
-            *value = self.store_blob(&mut inner, Blob::for_call(&content), &content);
+            *value = inner.store_blob(Blob::for_call(&content), &content);
         }
         let seq = self.write(&mut inner, call, omitted);
         drop(inner);
@@ -234,11 +272,8 @@ impl History {
     /// Writes an entry to the file and keeps it in memory.
     fn write(&self, inner: &mut Inner, event: Event, omitted: OmittedFields) -> u64 {
         inner.count += 1;
-        let elapsed = self.started_at.elapsed()
-            + self
-                .skipped
-                .get()
-                .map_or(Duration::ZERO, |skipped| skipped());
+        let elapsed =
+            inner.started_at.elapsed() + self.skipped().saturating_sub(inner.skipped_before);
         let at_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut entry = Entry {
             seq: inner.count,
@@ -256,7 +291,9 @@ impl History {
         };
         line.push('\n');
         inner.digest.update(line.as_bytes());
-        if let Err(error) = inner.file.write_all(line.as_bytes()) {
+        if let Some(file) = &mut inner.file
+            && let Err(error) = file.write_all(line.as_bytes())
+        {
             inner.write_error.get_or_insert(error);
         }
         // The entry in memory has the omitted fields, but not the payload.
@@ -305,7 +342,8 @@ impl History {
             blob.sha256 = hex(&Sha256::digest(content));
         }
         if !blob.is_inline() {
-            self.store_blob(&mut self.inner(), Some(Box::new(blob.clone())), &redacted);
+            self.inner()
+                .store_blob(Some(Box::new(blob.clone())), &redacted);
         }
         blob
     }
@@ -318,17 +356,7 @@ impl History {
         if blob.is_inline() {
             return Some(blob);
         }
-        self.store_blob(&mut self.inner(), Some(blob), content)
-    }
-
-    fn store_blob(&self, inner: &mut Inner, blob: Content, content: &[u8]) -> Content {
-        let long = blob.as_ref().filter(|blob| !blob.is_inline());
-        if let Some(long) = long
-            && inner.stored_blobs.insert(long.sha256.clone())
-        {
-            self.blob_store.put(long.sha256.clone(), content.to_vec());
-        }
-        blob
+        self.inner().store_blob(Some(blob), content)
     }
 
     /// Calls `observer` with every future entry, in order. The next entry cannot be appended until
@@ -373,11 +401,11 @@ impl History {
 
     /// Returns the first write error, if any. After a write error, the history cannot be trusted.
     pub fn write_error(&self) -> Option<String> {
-        let blob_error = self.blob_store.first_error();
+        let blob_error = self.inner().blob_store.first_error();
         let file_error = self.inner().write_error.as_ref().map(ToString::to_string);
         file_error
             .or(blob_error)
-            .map(|error| format!("{}: {error}", self.path.display()))
+            .map(|error| format!("{}: {error}", self.path().display()))
             .or_else(|| self.probe_disk())
     }
 
@@ -385,13 +413,13 @@ impl History {
     /// A nearly full disk may have room for a short history line but not for the process logs, so
     /// this function writes a larger test file.
     fn probe_disk(&self) -> Option<String> {
-        let probe = self.path.with_extension("probe");
+        let probe = self.path().with_extension("probe");
         let written = fs::write(&probe, vec![0; 64 * 1024]);
         let _ = fs::remove_file(&probe);
         let error = written.err()?;
         Some(format!(
             "{}: cannot write to the disk that holds this file and the process logs: {error}",
-            self.path.display()
+            self.path().display()
         ))
     }
 }

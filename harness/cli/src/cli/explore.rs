@@ -43,6 +43,7 @@ use super::{Application, CommandError, Console, VerboseArgument, with_environmen
 const REPEAT_DIRECTORY: &str = "repeat";
 
 #[derive(Clone, Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub(super) struct ExploreArguments {
     #[command(flatten)]
     system: SystemArguments,
@@ -63,6 +64,9 @@ pub(super) struct ExploreArguments {
     /// Start every process afresh, instead of forking Python and Ruby from a snapshot
     #[arg(long)]
     no_fork: bool,
+    /// Give every test its own processes, instead of keeping them running between tests
+    #[arg(long)]
+    no_reuse: bool,
     /// Show where the time went, and why tests skipped to the horizon
     #[arg(long)]
     timings: bool,

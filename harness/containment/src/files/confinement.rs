@@ -162,6 +162,11 @@ impl Confinement {
         self.log().written.clone()
     }
 
+    /// Takes back the writes since [`Self::written`] returned `earlier`.
+    pub fn reset_written(&self, earlier: BTreeSet<PathBuf>) {
+        self.log().written = earlier;
+    }
+
     /// Returns the entries of [`Sharing::allowed`] that a process has written to.
     pub fn shared(&self) -> BTreeSet<PathBuf> {
         self.log().shared.clone()

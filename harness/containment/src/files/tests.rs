@@ -211,7 +211,7 @@ fn a_rename_works_although_an_overlay_cannot_make_it() {
 }
 
 #[test]
-fn a_view_starts_from_the_preparation_and_can_be_reset_in_place() {
+fn a_view_starts_from_the_preparation() {
     let Some(machine) = Machine::new(true) else {
         return;
     };
@@ -223,14 +223,8 @@ fn a_view_starts_from_the_preparation_and_can_be_reset_in_place() {
     preparing.discard().unwrap();
     drop(preparing);
     let files = machine.confine(Layers::Prepared, &[]);
-    let show = "find . ../home | sort; cat mine seeds/a media/mine";
-    let start = machine.run(&files, show);
-    assert!(start.ends_with("mine\nseeded\n1\nmine\n"), "{start}");
-    machine.run(&files, "echo more >> mine; rm -r seeds media; mkdir -p media/a; ln -s ../outside seeds; : > ../home/b");
-    let open = fs::File::open(files.tree().locate(&machine.path("project/mine"))).unwrap();
-    files.view().unwrap().reset().unwrap();
-    assert_eq!(machine.run(&files, show), start);
-    assert_eq!(std::io::read_to_string(open).unwrap(), "mine\nseeded\n");
+    let start = machine.run(&files, "cat mine seeds/a media/mine");
+    assert_eq!(start, "mine\nseeded\n1\nmine\n");
     machine.assert_unchanged();
 }
 

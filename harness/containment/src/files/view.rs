@@ -303,19 +303,6 @@ impl View {
         Ok(changes)
     }
 
-    /// Undoes all changes while the view stays mounted, so that its processes can keep running. A file
-    /// that existed at the start keeps its identity. The processes must not write meanwhile.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be read or written.
-    pub fn reset(&self) -> io::Result<()> {
-        let start = self.views.start()?;
-        let changes = self.changes()?;
-        changes
-            .iter()
-            .try_for_each(|change| self.tree().copy_from(&start, change))
-    }
-
     /// Removes the changes after all processes have exited. Later views get the compiled code.
     pub(super) fn discard(&self) -> io::Result<()> {
         let views = &self.views;

@@ -137,6 +137,15 @@ impl Client {
         }
     }
 
+    /// Takes over the result of `messages.setup` from the client of an `earlier` test on the same processes.
+    pub(super) fn continue_after(&self, earlier: &Self) {
+        self.commands.continue_after(&earlier.commands);
+        if let Some(values) = earlier.setup.get() {
+            // This fails only if the setup has run already.
+            let _ = self.setup.set(values.clone());
+        }
+    }
+
     pub(super) fn commands(&self) -> &Commands {
         &self.commands
     }

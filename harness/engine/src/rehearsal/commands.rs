@@ -58,6 +58,12 @@ impl Commands {
         }
     }
 
+    /// Continues the numbers of the `earlier` commands, which are part of their names.
+    pub(super) fn continue_after(&self, earlier: &Self) {
+        let count = earlier.started.load(Ordering::Relaxed);
+        self.started.store(count, Ordering::Relaxed);
+    }
+
     /// Runs a command with additional placeholder `values`, and kills it after `timeout`.
     pub(super) async fn run(
         &self,

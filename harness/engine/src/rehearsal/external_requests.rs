@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 /// A longer body is replaced with its digest.
 const MAX_BODY_LEN: usize = 1 << 20;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Service {
     /// The requests, each with the resource that it replaced or deleted.
     requests: Vec<(Option<String>, Record)>,
@@ -43,6 +43,12 @@ impl ExternalRequests {
 
     fn services(&self) -> MutexGuard<'_, BTreeMap<DependencyName, Service>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes this collection a copy of `other`.
+    pub(super) fn copy_from(&self, other: &Self) {
+        let services = other.services().clone();
+        *self.services() = services;
     }
 
     /// Adds a request to the state of `service`, unless it had no effect. A request that got an

@@ -41,6 +41,10 @@ impl Contents {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn clear(&self) {
+        *self.state() = ContentsState::default();
+    }
+
     pub(super) fn kind(&self, message: &MessageName) -> Option<String> {
         self.state()
             .by_name

@@ -39,6 +39,7 @@ mod progress;
 mod queue_admin;
 mod registry;
 mod resources;
+mod saved_state;
 mod services;
 mod settling;
 mod snapshot;
@@ -49,9 +50,10 @@ mod timekeeper;
 mod tracking;
 mod wiring;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use indexmap::IndexSet;
@@ -81,6 +83,7 @@ use self::messages::Contents;
 use self::not_idle::describe_active_faults;
 use self::processes::Processes;
 use self::resources::Resources;
+use self::saved_state::SavedState;
 use self::snapshot::Snapshotter;
 use crate::fault::Fault;
 
@@ -111,12 +114,16 @@ pub use registry::JobRegistry;
 pub use rehearsal_clock::Stride;
 pub use rehearsal_preload::stacks::{Frame, Stack};
 pub use rehearsal_process::snapshot::Snapshots;
+pub use saved_state::NotReusable;
 pub use snapshot::Snapshot;
 pub use timekeeper::{Housekeeping, LongWait, Passed, Timekeeper, WaitOptions};
 
 /// Sequences start after this value, so that a key from the database cannot be mistaken for another
 /// number.
 const SEQUENCE_OFFSET: i64 = 700_000;
+
+/// A reset that takes longer than this waits for a lock that a process holds.
+const MAX_RESET_TIME: Duration = Duration::from_secs(20);
 
 /// The metadata of a rehearsal, which is written to the history header.
 #[derive(Clone, Debug)]
@@ -128,6 +135,20 @@ pub struct RehearsalInfo {
     pub seed: u64,
     /// Whether to wait for visibility timeouts instead of ending them early.
     pub real_time: bool,
+}
+
+impl RehearsalInfo {
+    fn began(&self, environment: &Environment) -> Event {
+        Event::Began {
+            system: environment.manifest().name.clone(),
+            schema: SCHEMA,
+            run: self.run.as_str().into(),
+            scenario: self.scenario.as_str().into(),
+            location: self.location.as_str().into(),
+            seed: self.seed,
+            versions: environment.versions().clone(),
+        }
+    }
 }
 
 /// A running scenario with its own deployment.
@@ -152,11 +173,24 @@ pub struct Rehearsal {
     snapshot: Option<(u64, Snapshot)>,
     /// The only strong reference to the [`Injector`], which sends signals and requeues messages.
     /// Once the rehearsal is dropped, faults can no longer do either.
-    _injector: Arc<dyn Injector>,
+    injector: Arc<dyn Injector>,
     /// The stable addresses at which processes reach each other.
-    _forwarders: RunningForwarders,
+    forwarders: Arc<RunningForwarders>,
     /// Keeps the servers of the run alive.
-    _environment: Arc<Environment>,
+    environment: Arc<Environment>,
+    /// The state to which [`Self::resume`] returns.
+    saved: OnceLock<SavedState>,
+}
+
+/// Returns whether `reason` is a message in a queue.
+fn is_queued(reason: &Reason) -> bool {
+    matches!(
+        reason,
+        Reason::Queue { .. }
+            | Reason::Unconsumed { .. }
+            | Reason::Stored { .. }
+            | Reason::InFlight { .. }
+    )
 }
 
 impl Drop for Rehearsal {
@@ -194,15 +228,7 @@ impl Rehearsal {
     ) -> Result<Self, RehearsalError> {
         let manifest = Arc::clone(environment.manifest());
         let history = Arc::new(History::create(&directory)?);
-        history.append(Event::Began {
-            system: manifest.name.clone(),
-            schema: SCHEMA,
-            run: info.run.as_str().into(),
-            scenario: info.scenario.as_str().into(),
-            location: info.location.as_str().into(),
-            seed: info.seed,
-            versions: environment.versions().clone(),
-        });
+        history.append(info.began(environment));
         let contents = Arc::new(Contents::default());
         let coordinator_slot = CoordinatorSlot::default();
         // Bind the forwarders first, because their addresses are part of the settings.
@@ -251,7 +277,7 @@ impl Rehearsal {
         );
         let injector: Arc<dyn Injector> = Arc::new(processes.clone());
         coordinator.set_injector(&injector);
-        let forwarders = forwarders.start(&processes);
+        let forwarders = Arc::new(forwarders.start(&processes));
         let resources = Resources {
             manifest,
             environment: Arc::clone(environment),
@@ -276,7 +302,7 @@ impl Rehearsal {
         resources: Resources,
         plan: &Plan,
         injector: Arc<dyn Injector>,
-        forwarders: RunningForwarders,
+        forwarders: Arc<RunningForwarders>,
     ) -> Self {
         let observer = Arc::new(Observer::new(&resources, plan));
         let queues = Arc::new(QueueAdmin::new(&resources));
@@ -317,9 +343,10 @@ impl Rehearsal {
             audit,
             timekeeper,
             snapshot: None,
-            _injector: injector,
-            _forwarders: forwarders,
-            _environment: resources.environment,
+            injector,
+            forwarders,
+            environment: resources.environment,
+            saved: OnceLock::new(),
         }
     }
 
@@ -371,9 +398,6 @@ impl Rehearsal {
         if plan.finds_children() {
             self.coordinator.call_survey().enable_child_tracking();
         }
-        self.coordinator
-            .deliveries()
-            .set_order(plan.delivery_order());
         if plan.has_stacks() {
             self.coordinator.call_recording().start_positions();
         }
@@ -383,6 +407,16 @@ impl Rehearsal {
         if plan.is_recorded() {
             self.coordinator.call_recording().start();
         }
+        self.begin_test(plan).await?;
+        self.dependencies.files.end_startup();
+        Ok(())
+    }
+
+    /// Applies the part of the plan in which two tests on the same processes can differ.
+    async fn begin_test(&mut self, plan: &Plan) -> Result<(), RehearsalError> {
+        self.coordinator
+            .deliveries()
+            .set_order(plan.delivery_order());
         for message in plan.messages() {
             self.contents.declare(&self.coordinator, message)?;
         }
@@ -396,18 +430,129 @@ impl Rehearsal {
         for fault in plan.faults() {
             self.inject(fault.clone()).await;
         }
-        let instances: Vec<(RoleName, u32)> = self
-            .manifest
-            .processes
-            .iter()
-            .flat_map(|(role, process)| {
-                (1..=plan.instances(role, process)).map(|instance| (role.clone(), instance))
-            })
-            .collect();
-        let starting = self.processes.start_all(instances);
-        self.wait_until_ready(starting).await?;
-        self.dependencies.files.end_startup();
+        Ok(self
+            .wait_until_ready(self.processes.start_planned(plan))
+            .await?)
+    }
+
+    /// Remembers the state of all stores and files, so that the processes can run further tests from it.
+    ///
+    /// # Errors
+    /// If the harness could not return to this state.
+    pub async fn save_state(&self) -> Result<(), NotReusable> {
+        if self.environment.has_containers() {
+            return Err(NotReusable::new("the processes run in containers"));
+        }
+        let pending = self.pending_work().await.map_err(NotReusable::new)?;
+        if pending.iter().any(is_queued) {
+            return Err(NotReusable::new(
+                "a job is waiting before the first message",
+            ));
+        }
+        let saved = SavedState::read(&self.dependencies).await?;
+        self.saved.get_or_init(|| saved);
         Ok(())
+    }
+
+    /// Ends a test like [`Self::end`], but leaves its processes running if they can
+    /// [run another](Self::resume). Returns whether it has done so. Otherwise, call `end`.
+    pub async fn pause(&mut self) -> bool {
+        if self.saved.get().is_none() {
+            return false;
+        }
+        let is_busy = |reason: &Reason| {
+            matches!(
+                reason,
+                Reason::Queue { visible: 1.., .. } | Reason::Starting { .. }
+            ) || reason.is_caused_by_fault()
+        };
+        let pending = self.pending_work().await;
+        if !pending.is_ok_and(|pending| !pending.iter().any(is_busy))
+            || !self.dependencies.redirects.refusals().is_empty()
+            || !self.refusals().is_empty()
+        {
+            return false;
+        }
+        self.end_faults().await;
+        self.audit_test().await;
+        self.finish_history(Vec::new());
+        self.dependencies
+            .redirects
+            .reopen_file_log(self.processes.ids());
+        true
+    }
+
+    /// Begins another test after [`Self::pause`]. It has the saved state, and a history of its own in
+    /// `directory`. `plan` must have the same sample and settings as the first, and no fault.
+    ///
+    /// The `unfit` processes are replaced, and so is any that holds a message.
+    ///
+    /// # Errors
+    /// If the test needs a fresh deployment. Call [`Self::end`] then.
+    pub fn resume<'a>(
+        &'a mut self,
+        plan: &'a Plan,
+        info: &'a RehearsalInfo,
+        directory: PathBuf,
+        unfit: &'a [Incarnation],
+    ) -> BoxFuture<'a, Result<(), NotReusable>> {
+        // Boxed for the same reason as `start`.
+        Box::pin(async move {
+            let reset = tokio::time::timeout(MAX_RESET_TIME, self.reset(plan, unfit)).await;
+            reset.map_err(|_| NotReusable::new("a process holds a lock"))??;
+            let began = info.began(&self.environment);
+            let started = self.coordinator.start_over(&directory, began);
+            started.map_err(NotReusable::new)?;
+            let registry = self.environment.registry();
+            let moved = self
+                .processes
+                .move_logs(directory.join("processes"), registry);
+            moved.map_err(NotReusable::new)?;
+            self.contents.clear();
+            let resources = Resources {
+                manifest: Arc::clone(&self.manifest),
+                environment: Arc::clone(&self.environment),
+                coordinator: self.coordinator.clone(),
+                contents: Arc::clone(&self.contents),
+                dependencies: Arc::clone(&self.dependencies),
+                processes: self.processes.clone(),
+                directory,
+            };
+            let injector = Arc::clone(&self.injector);
+            let mut next = Self::assemble(resources, plan, injector, Arc::clone(&self.forwarders));
+            next.client.continue_after(&self.client);
+            next.saved = std::mem::take(&mut self.saved);
+            *self = next;
+            self.begin_test(plan).await.map_err(NotReusable::new)
+        })
+    }
+
+    /// Kills the processes that the next test cannot use, and brings back the saved state.
+    async fn reset(&self, plan: &Plan, unfit: &[Incarnation]) -> Result<(), NotReusable> {
+        let saved = self.saved.get();
+        let saved = saved.ok_or_else(|| NotReusable::new("no state was saved"))?;
+        let planned = plan.all_instances(&self.manifest);
+        let must_go = |process: &Incarnation| {
+            unfit.contains(process)
+                || self.coordinator.holds_message(process)
+                || !planned.contains(&(process.role.clone(), process.instance))
+        };
+        self.processes.retire(must_go).await;
+        saved.restore(&self.dependencies).await?;
+        let has_worked = self.history().read(|entries| {
+            let events = entries.iter().rev().map(|entry| &entry.event);
+            let mut later = events.take_while(|event| !matches!(event, Event::Ended { .. }));
+            later.any(|event| matches!(event, Event::Delivered { .. } | Event::Sent { .. }))
+        });
+        if has_worked {
+            return Err(NotReusable::new("a job has run between two tests"));
+        }
+        Ok(())
+    }
+
+    /// Returns the roles that have [started on demand](Plan::start_on_demand).
+    pub fn demanded_roles(&self) -> BTreeSet<RoleName> {
+        self.processes.demanded()
     }
 
     pub fn timekeeper(&self) -> &Timekeeper {
@@ -681,6 +826,16 @@ impl Rehearsal {
     /// Kills every process, waits for their connections to close, and removes the rehearsal's
     /// resources. Cleanup errors are recorded in the history.
     pub async fn end(&mut self) {
+        self.end_faults().await;
+        self.processes.shut_down().await;
+        // The audit comes after the shutdown, so that it sees every connection. It needs the
+        // leases, so it comes before their release.
+        self.audit_test().await;
+        self.finish_history(self.dependencies.release().await);
+    }
+
+    /// Ends all faults, and collects what the processes can tell only while they run.
+    async fn end_faults(&self) {
         self.coordinator.call_survey().report_untriggered_faults();
         self.coordinator.faults().end_call_faults();
         // The cleanup of a process waits until every server is up, so the outages must end first.
@@ -688,7 +843,10 @@ impl Rehearsal {
 
         let redirects = &self.dependencies.redirects;
         redirects.flush_file_log(self.processes.ids()).await;
-        self.processes.shut_down().await;
+    }
+
+    /// Records the traffic that the harness has refused, missed or not understood.
+    async fn audit_test(&self) {
         for reason in self.dependencies.redirects.refusals() {
             self.coordinator
                 .on_event(ProxyEvent::ConnectionError(&reason));
@@ -698,12 +856,12 @@ impl Rehearsal {
         }
         self.coordinator.messages().report_uncorrelated_traffic();
         self.coordinator.messages().report_unresolved_faults();
-        // The audit comes after the shutdown, so that it sees every connection. It needs the
-        // leases, so it comes before their release.
         self.audit.record_bypasses().await;
         self.audit.record_undeclared_queues();
-        let mismatches = self.preset_mismatches().into_iter();
-        for reason in mismatches.chain(self.dependencies.release().await) {
+    }
+
+    fn finish_history(&self, cleanup_errors: Vec<String>) {
+        for reason in self.preset_mismatches().into_iter().chain(cleanup_errors) {
             self.coordinator
                 .history()
                 .append(Event::HarnessError { reason });
@@ -735,11 +893,11 @@ impl Rehearsal {
 
     /// Waits until a process listens on each undeclared local port to which a command has sent HTTP, but at
     /// most for `limit`.
-    pub async fn wait_for_called_ports(&self, limit: std::time::Duration) {
+    pub async fn wait_for_called_ports(&self, limit: Duration) {
         let keeper = self.timekeeper();
         let deadline = keeper.time().now() + limit;
         while self.dependencies.redirects.has_unbound_port() && keeper.time().now() < deadline {
-            keeper.pass(std::time::Duration::from_secs(1)).await;
+            keeper.pass(Duration::from_secs(1)).await;
         }
     }
 
@@ -751,7 +909,7 @@ impl Rehearsal {
 
     /// Waits until the processes use almost no CPU time, but at most for `limit`. Until the manifest
     /// says which queue a worker consumes, nothing else shows that it has started or finished.
-    pub async fn wait_until_quiet(&self, limit: std::time::Duration) {
+    pub async fn wait_until_quiet(&self, limit: Duration) {
         self.processes.wait_until_quiet(limit).await;
     }
 
@@ -785,7 +943,7 @@ impl Rehearsal {
     }
 
     /// Returns the CPU time of each thread of the running host processes, by its ID.
-    pub fn cpu_times(&self) -> impl Iterator<Item = (u32, std::time::Duration)> + use<> {
+    pub fn cpu_times(&self) -> impl Iterator<Item = (u32, Duration)> + use<> {
         use rehearsal_process::procfs;
         let processes = self.processes.ids().into_iter().flat_map(procfs::tree);
         let threads = processes.flat_map(procfs::thread_times);

@@ -40,6 +40,7 @@ pub enum PlanError {
 pub struct Plan {
     settings: BTreeMap<String, String>,
     instances: BTreeMap<RoleName, u32>,
+    on_demand: BTreeSet<RoleName>,
     messages: IndexMap<MessageName, PlannedMessage>,
     faults: Vec<Fault>,
     watched: BTreeMap<StageName, CallPattern>,
@@ -122,6 +123,29 @@ impl Plan {
     /// Sets the number of instances of a role.
     pub fn set_instances(&mut self, role: RoleName, instances: u32) {
         self.instances.insert(role, instances);
+    }
+
+    /// Starts a server only when it gets its first connection.
+    pub fn start_on_demand(&mut self, role: RoleName) {
+        self.on_demand.insert(role);
+    }
+
+    pub(super) fn on_demand(&self) -> &BTreeSet<RoleName> {
+        &self.on_demand
+    }
+
+    /// Returns the role and the number of each instance, including those that start on demand.
+    pub fn all_instances(&self, manifest: &Manifest) -> BTreeSet<(RoleName, u32)> {
+        let roles = manifest.processes.iter();
+        let instances = roles.flat_map(|(role, process)| {
+            (1..=self.instances(role, process)).map(|instance| (role.clone(), instance))
+        });
+        instances.collect()
+    }
+
+    /// Returns whether this plan needs a deployment of its own, and not one that has run another test.
+    pub fn needs_fresh_start(&self) -> bool {
+        !self.faults.is_empty() || !self.dedicated.is_empty()
     }
 
     /// Declares a message, or changes the kind of one that is already declared.

@@ -14,8 +14,10 @@ mod slot;
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,7 +31,6 @@ use rehearsal_manifest::Ready;
 use rehearsal_manifest::Restart;
 use rehearsal_manifest::Template;
 use rehearsal_manifest::protocol::ReceiveMode;
-use rehearsal_process::Child;
 use rehearsal_process::ExitOutcome;
 use rehearsal_process::Logs;
 use rehearsal_process::ProcessSpec;
@@ -37,7 +38,7 @@ use rehearsal_process::readiness;
 use rehearsal_process::readiness::Cause;
 use rehearsal_process::readiness::Condition;
 use rehearsal_process::sockets;
-use rehearsal_process::{Driver, Placement};
+use rehearsal_process::{Driver, Placement, Registry};
 use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::intercept::Proxy;
 use tokio::sync::watch;
@@ -61,8 +62,15 @@ struct ProcessesInner {
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
     driver: Arc<dyn Driver>,
-    logs: PathBuf,
+    /// The directory for the logs of the current test.
+    logs: Mutex<PathBuf>,
     real_time: bool,
+    /// Whether processes are killed between two tests. Their messages must not go to the other processes.
+    is_between_tests: AtomicBool,
+    /// The instances that start at the first connection to their role.
+    on_demand: Mutex<BTreeSet<(RoleName, u32)>>,
+    /// The roles that have started in that way.
+    demanded: Mutex<BTreeSet<RoleName>>,
     /// Whether the rehearsal is a scenario, whose steps have a time limit.
     has_steps: bool,
     overrides: Overrides,
@@ -101,8 +109,11 @@ impl Processes {
             coordinator,
             dependencies,
             driver,
-            logs,
+            logs: Mutex::new(logs),
             real_time,
+            is_between_tests: AtomicBool::new(false),
+            on_demand: Mutex::default(),
+            demanded: Mutex::default(),
             has_steps: !plan.is_surveyed(),
             overrides: plan.cloned_overrides(),
             snapshots: plan.snapshot_choice(),
@@ -110,11 +121,87 @@ impl Processes {
         }))
     }
 
+    /// Starts the instances of `plan` that are not running, apart from those that start on demand. Waits
+    /// until all are ready.
+    pub(super) async fn start_planned(&self, plan: &Plan) -> Result<(), ProcessError> {
+        self.0.is_between_tests.store(false, Ordering::Relaxed);
+        let mut new = Vec::new();
+        let mut stopped = Vec::new();
+        let manifest = self.0.coordinator.manifest();
+        let mut instances = Vec::from_iter(plan.all_instances(manifest));
+        instances.sort_by_key(|(role, _)| manifest.processes.get_index_of(role));
+        locked(&self.0.on_demand).clear();
+        for (role, instance) in instances {
+            match self.slot(&role, instance) {
+                Some(slot) => stopped.push(slot),
+                None if plan.on_demand().contains(&role) => {
+                    locked(&self.0.on_demand).insert((role, instance));
+                }
+                None => new.push((role, instance)),
+            }
+        }
+        for slot in &stopped {
+            slot.should_run.send_replace(true);
+        }
+        let restarts =
+            futures::future::try_join_all(stopped.iter().map(|slot| slot.wait_until_up()));
+        tokio::try_join!(self.start_all(new), restarts).map(drop)
+    }
+
+    /// Starts `role` if it has been waiting for its first connection.
+    async fn demand(&self, role: &RoleName) -> Result<(), ProcessError> {
+        let instances: Vec<_> = locked(&self.0.on_demand)
+            .extract_if(.., |(own, _)| own == role)
+            .collect();
+        if !instances.is_empty() {
+            locked(&self.0.demanded).insert(role.clone());
+        }
+        self.start_all(instances).await
+    }
+
+    /// Returns the roles that have started on demand.
+    pub(super) fn demanded(&self) -> BTreeSet<RoleName> {
+        locked(&self.0.demanded).clone()
+    }
+
+    /// Kills the running processes that `selects`, between two tests. [`Self::start_planned`] replaces them.
+    pub(super) async fn retire(&self, selects: impl Fn(&Incarnation) -> bool) {
+        self.0.is_between_tests.store(true, Ordering::Relaxed);
+        let mut slots: Vec<Arc<Slot>> = locked(&self.0.slots).values().cloned().collect();
+        slots.retain(|slot| {
+            slot.handle()
+                .is_some_and(|current| selects(&current.incarnation))
+        });
+        let ending = slots.iter().map(|slot| {
+            slot.should_run.send_replace(false);
+            self.bring_down(slot, ExitCause::Shutdown)
+        });
+        futures::future::join_all(ending).await;
+    }
+
+    /// Makes all processes continue their logs in `directory`.
+    pub(super) fn move_logs(&self, directory: PathBuf, registry: &Registry) -> io::Result<()> {
+        let old = std::mem::replace(&mut *locked(&self.0.logs), directory);
+        let slots = locked(&self.0.slots);
+        slots
+            .values()
+            .filter_map(|slot| slot.handle())
+            .try_for_each(|current| {
+                let new = self.log_path(&current.incarnation);
+                let old = old.join(new.file_name().unwrap_or_default());
+                current.child.move_log(&old, &new, registry)
+            })
+    }
+
+    fn log_path(&self, incarnation: &Incarnation) -> PathBuf {
+        locked(&self.0.logs).join(format!("{incarnation}.log"))
+    }
+
     /// Starts these instances in parallel and waits until all are ready.
     ///
     /// # Errors
     /// Returns the first error from any instance.
-    pub(super) async fn start_all(
+    async fn start_all(
         &self,
         instances: impl IntoIterator<Item = (RoleName, u32)>,
     ) -> Result<(), ProcessError> {
@@ -263,6 +350,7 @@ impl Processes {
     /// Returns the proxy address for the harness's own requests to `role`. Uses the first running
     /// instance.
     pub(super) async fn client_address(&self, role: &RoleName) -> Result<SocketAddr, ProcessError> {
+        self.demand(role).await?;
         for slot in self.slots_of(role) {
             if *slot.should_run.borrow() {
                 self.wait_until_stable(&slot).await?;
@@ -280,6 +368,7 @@ impl Processes {
     /// not go through a proxy. Waits if the instance is starting for the first time. Returns `None`
     /// if the instance is down.
     pub(super) async fn direct_address(&self, role: &RoleName) -> Option<SocketAddr> {
+        self.demand(role).await.ok()?;
         let slot = self.slots_of(role).into_iter().next()?;
         let first = slot
             .handle()
@@ -615,13 +704,14 @@ impl Processes {
             slot.state.send_replace(SlotState::Down);
             if failed_starts >= MAX_FAILED_STARTS {
                 let process = slot.name();
-                let mut output = child.logs().last_lines(OUTPUT_TAIL_LINES);
+                let log = self.log_path(&incarnation);
+                let mut output = Logs::combined(&log).last_lines(OUTPUT_TAIL_LINES);
                 output.insert(0, String::new());
                 let crash_loop = ProcessError::CrashLoop {
                     process,
                     times: failed_starts,
                     outcome,
-                    log: log_path(&child),
+                    log: log.display().to_string(),
                     output: output.join("\n  "),
                 };
                 return self.give_up(&slot, crash_loop);
@@ -783,7 +873,7 @@ impl Processes {
         )
         .await?;
         wiring.apply_overrides(&self.0.overrides, &incarnation);
-        let logs = Logs::combined(self.0.logs.join(format!("{incarnation}.log")));
+        let logs = Logs::combined(self.log_path(&incarnation));
         let mut spec = ProcessSpec {
             memory: process.memory,
             ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
@@ -928,10 +1018,11 @@ impl Processes {
                 .processes()
                 .record_exited(&current.incarnation, code, signal, cause);
         if cause == ExitCause::Unexpected {
+            let log = self.log_path(&current.incarnation);
             coordinator.history().append(Event::OutputTail {
                 incarnation: current.incarnation.clone(),
-                lines: current.child.logs().last_lines(OUTPUT_TAIL_LINES),
-                log: log_path(&current.child),
+                lines: Logs::combined(&log).last_lines(OUTPUT_TAIL_LINES),
+                log: log.display().to_string(),
             });
         }
         ended.send_replace(true);
@@ -973,7 +1064,7 @@ impl Processes {
     /// Ends the visibility timeouts of deliveries that no process owns. With `--real-time`, does
     /// nothing, so that the timeouts expire normally.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
-        if !self.0.real_time {
+        if !self.0.real_time && !self.0.is_between_tests.load(Ordering::Relaxed) {
             let are_orphans = true;
             self.force_visible(orphans, are_orphans).await;
         }
@@ -1108,13 +1199,6 @@ fn wrong_listen_address(running: &Running, fixed: &[u16]) -> Option<String> {
     Some(format!(
         "a listener on port {port} instead; set `listens: {port}`, or pass it `${{port}}`"
     ))
-}
-
-fn log_path(child: &Child) -> String {
-    let mut paths = child.logs().paths();
-    paths
-        .next()
-        .map_or_else(String::new, |path| path.display().to_string())
 }
 
 #[cfg(test)]

@@ -24,9 +24,10 @@ use futures::future::join_all;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::evidence::{AnsweredCall, Moment};
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_engine::rehearsal::{RehearsalError, Stride};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::scheduler::on_new_thread;
+use rehearsal_verdict::behavior::servers;
 use rehearsal_verdict::compare::State;
 use rehearsal_verdict::model::kinds::{job_of, kinds};
 use rehearsal_verdict::model::point::Load;
@@ -34,6 +35,7 @@ use rehearsal_verdict::model::routine::{ProcessCalls, Routine};
 use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Purpose, Variant};
 use rehearsal_verdict::timing::activity::is_started_up;
 use rehearsal_verdict::timing::finish::{Pace, TICK, poll_interval};
+use rehearsal_verdict::timing::horizon::LATE;
 use rehearsal_verdict::{FaultKind, Request};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -165,7 +167,10 @@ async fn observe(
         observer.answer(received).await;
         states
     };
-    let pairs = run_pairs(context, loads, first, link);
+    let pairs = async {
+        observer.find_silent_servers(&startup, &link).await;
+        run_pairs(context, loads, first, link).await
+    };
     let (restarted, results) = tokio::select! {
         biased;
         () = observer.keep_learning() => unreachable!("the loop never ends"),
@@ -347,6 +352,29 @@ impl Observer<'_> {
         }
         routine.add_rare_calls(&self.rare_calls.borrow());
         self.routine.send_replace(Arc::new(routine));
+    }
+
+    /// Lets later deployments leave out the servers that do nothing by themselves.
+    async fn find_silent_servers(&self, startup: &[AnsweredCall], link: &Link) {
+        let context = self.context;
+        let mut roles = servers::candidates(context.manifest());
+        roles.retain(|role| servers::silent(role, &context.routine(), startup, &[]));
+        if roles.is_empty()
+            || context.stride == Stride::Careful
+            || self.restart.waits_in_real_time()
+        {
+            return;
+        }
+        let began = self.restart.now();
+        let pace = Pace {
+            observe: context.manifest().limits.observe,
+            longest_pause: Duration::ZERO,
+        };
+        let aging = link.ask(AgingRequest::Reach(LATE, pace)).await;
+        roles.retain(|role| servers::silent(role, &context.routine(), startup, &aging.calls));
+        if self.restart.now() - began >= LATE {
+            *context.on_demand.roles() = roles;
+        }
     }
 
     /// Returns the states of the restart run.

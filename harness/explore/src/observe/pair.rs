@@ -54,7 +54,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    async fn ask(&self, request: AgingRequest) -> Aging {
+    pub(super) async fn ask(&self, request: AgingRequest) -> Aging {
         let (sender, answer) = oneshot::channel();
         let _ = self.requests.send((request, sender));
         // The answer is missing only if the controls are being canceled.
@@ -148,7 +148,15 @@ impl Pair {
         }
         // By now, the processes have loaded the classes of their jobs too.
         deployments[1].rehearsal().save_classes().await;
+        let mut demands = deployments
+            .iter()
+            .map(|one| one.rehearsal().demanded_roles());
+        let has_started_late = demands.any(|roles| !roles.is_empty());
         let results = end_all(context.manifest(), deployments, results).await;
+        // From now on, that server starts with the other processes.
+        if has_started_late {
+            return Box::pin(self.run(None)).await;
+        }
         // A failure at an extra message only rules out the tests that need one.
         if late.is_none() && !(results.is_err() && has_extra_messages) {
             return results;

@@ -28,6 +28,7 @@ use crate::saved::Earlier;
 use crate::source::{self, Files, TracedCall};
 use crate::system::deployment::Context;
 use crate::system::file_logs::FileLogs;
+use crate::system::on_demand::OnDemand;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::Timings;
@@ -235,6 +236,7 @@ pub(crate) fn new_context(
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
         refused_connections: Refusals::default(),
         file_logs: None,
+        on_demand: OnDemand::default(),
     };
     (context, sender)
 }

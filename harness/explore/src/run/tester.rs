@@ -10,21 +10,24 @@ use std::time::{Duration, Instant};
 
 use rehearsal_engine::rehearsal::{RehearsalError, Stride};
 use rehearsal_run::{Interrupt, Keep, Scheduler, Slot};
+use rehearsal_verdict::Mark;
 use rehearsal_verdict::judge::confirm::{Confirmations, Shortcut};
 use rehearsal_verdict::judge::outcome;
 use rehearsal_verdict::judge::retry::{Retry, substitute_for};
 use rehearsal_verdict::judge::test::{Judge, Judgment};
 use rehearsal_verdict::model::kinds::kinds;
 use rehearsal_verdict::model::outcome::Outcome;
-use rehearsal_verdict::model::point::{Load, TestCase};
+use rehearsal_verdict::model::point::{Load, Phase, TestCase};
 use rehearsal_verdict::recording::test::{Attempt, RecordedTest, TestRun};
 
 use crate::error::ExploreError;
 use crate::observe::recorder::{Recorder, run_jobs};
 use crate::observe::sweepers;
-use crate::run::trial::{Inspection, Suspicion, Trial};
+use crate::run::pool::{Need, Pool, Ticket};
+use crate::run::trial::{self, Inspection, Suspicion, Trial, Tried};
 use crate::system::clock::now;
 use crate::system::deployment::Context;
+use crate::system::file_logs::Subject;
 
 /// How many more tests can start for each core while the CPU is idle. A race waits in real time for about
 /// this multiple of the time in which it computes.
@@ -58,6 +61,8 @@ struct Attempted {
     attempt: Attempt,
     outcome: Outcome,
     shortcut: Shortcut,
+    /// See the same field of [`Tried`].
+    was_warm: bool,
 }
 
 impl Attempted {
@@ -71,6 +76,7 @@ impl Attempted {
                 run: Err(reason),
             },
             shortcut,
+            was_warm: false,
         }
     }
 }
@@ -88,9 +94,17 @@ pub(crate) struct Tester {
     failing_kinds: Arc<Mutex<BTreeSet<Option<String>>>>,
 }
 
+/// A test that has not started, with its index.
+struct Waiting<'a> {
+    index: usize,
+    test: &'a TestCase,
+    /// `None` if it must have fresh processes.
+    need: Option<Need>,
+}
+
 /// A use of one of the scheduler's slots.
 enum Task {
-    Test(Box<TestCase>),
+    Test(Box<TestCase>, Option<Ticket>),
     /// Finds the source lines for this kind of message.
     SourceLines(Option<String>),
 }
@@ -111,13 +125,15 @@ impl Tester {
         }
     }
 
-    /// Runs tests in parallel and yields each outcome with its index. No new test starts once
-    /// `deadline` has passed. An interrupt also cancels the running tests, because a wait for the
+    /// Runs tests in parallel and yields each outcome with its index. A test can come early if it fits a
+    /// deployment in `pool`, but with a `deadline` only within its round. No new test starts once
+    /// that has passed. An interrupt also cancels the running tests, because a wait for the
     /// horizon can take minutes.
-    pub(crate) fn run_tests(
-        &self,
-        tests: &[(usize, TestCase)],
+    pub(crate) fn run_tests<'a>(
+        &'a self,
+        rounds: &'a [Vec<(usize, TestCase)>],
         deadline: Option<Instant>,
+        pool: &'a Pool,
         inspect: Option<Sender<Inspection>>,
         on_tick: impl Fn(),
     ) -> impl Iterator<Item = (usize, Tested)> {
@@ -126,32 +142,49 @@ impl Tester {
             Some(_) => Interrupt::is_urgent,
             None => Interrupt::is_raised,
         };
-        let last_index = tests.iter().map(|(index, _)| *index).max();
+        let tests = move || rounds.iter().flatten();
+        let last_index = tests().map(|(index, _)| *index).max();
         let slots = self.recorder.context.request.jobs;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let spare = spare_slots(slots.get(), cores);
-        let mut pending = tests.iter();
+        let may_reuse = inspect.is_none();
+        let wait = |(index, test): &'a (usize, TestCase)| Waiting {
+            index: *index,
+            test,
+            need: self.need_of(test).filter(|_| may_reuse),
+        };
+        let mut pending: Vec<Vec<_>> = match deadline {
+            Some(_) => rounds
+                .iter()
+                .map(|round| round.iter().map(wait).collect())
+                .collect(),
+            None => vec![tests().map(wait).collect()],
+        };
         let mut unused_ids = last_index.unwrap_or_default() + 1..;
         let tasks = std::iter::from_fn(move || {
             let is_over = self.interrupt.is_raised() || deadline.is_some_and(|end| now() >= end);
             // Source lines take longer than a test, so they start before the last tests do.
-            if (is_over || pending.len() <= spare)
+            if (is_over || pending.iter().map(Vec::len).sum::<usize>() <= spare)
                 && let Some(kind) = self.failing_kinds().pop_first()
             {
                 return Some((unused_ids.next()?, Task::SourceLines(kind)));
             }
-            if is_over {
-                return None;
-            }
-            pending
-                .next()
-                .map(|(index, test)| (*index, Task::Test(Box::new(test.clone()))))
+            let round = pending
+                .iter_mut()
+                .find(|round| !round.is_empty() && !is_over);
+            let waiting = round.iter().flat_map(|round| round.iter());
+            let needs: Vec<_> = waiting.map(|waiting| waiting.need.as_ref()).collect();
+            let (position, ticket) = pool.admit(&needs, slots.get())?;
+            let Waiting { index, test, .. } = round?.remove(position);
+            Some((index, Task::Test(Box::new(test.clone()), ticket)))
         });
         let jobs = tasks.map(move |(id, task)| {
             let tester = self.clone();
             let inspect = inspect.clone();
             (id, move |slot: &Slot| match task {
-                Task::Test(test) => Some(tester.test(&test, inspect.as_ref(), slot)),
+                Task::Test(test, ticket) => {
+                    Some(tester.test(&test, inspect.as_ref(), ticket, slot))
+                }
                 Task::SourceLines(kind) => {
                     tester.recorder.calls_with_stacks(kind.as_ref(), slot);
                     None
@@ -166,13 +199,32 @@ impl Tester {
         results
             // The higher IDs belong to the tasks for source lines, which have no outcome.
             .filter(move |(id, _)| Some(*id) <= last_index)
-            .filter_map(|(index, result)| match result {
+            .filter_map(move |(index, result)| match result {
                 Ok(tested) => Some((index, tested?)),
                 Err(error) => {
-                    let (_, test) = tests.iter().find(|(own, _)| *own == index)?;
+                    let (_, test) = tests().find(|(own, _)| *own == index)?;
                     Some((index, Tested::error(test, &RehearsalError::Thread(error))))
                 }
             })
+    }
+
+    /// Returns what `test` needs from a deployment that has run other tests, if it can use one.
+    fn need_of(&self, test: &TestCase) -> Option<Need> {
+        let context = &self.recorder.context;
+        let load = test.load();
+        let plan = trial::plan(context, &load, Some(test));
+        // Only a failure is confirmed on fresh processes, and only in a run that takes shortcuts.
+        let can_reuse = context.request.reuse
+            && context.stride == Stride::Fast
+            && test
+                .site
+                .crash_point()
+                .is_some_and(|point| point.phase == Phase::Work)
+            && !plan.needs_fresh_start();
+        can_reuse.then(|| Need {
+            subject: Subject::of(&load),
+            instances: plan.all_instances(context.manifest()),
+        })
     }
 
     fn failing_kinds(&self) -> MutexGuard<'_, BTreeSet<Option<String>>> {
@@ -190,8 +242,14 @@ impl Tester {
         let (sender, inspections) = channel();
         let result = std::thread::scope(|scope| {
             let run = || {
-                self.run_tests(&[(0, test.clone())], None, Some(sender), || ())
-                    .next()
+                self.run_tests(
+                    &[vec![(0, test.clone())]],
+                    None,
+                    &Pool::default(),
+                    Some(sender),
+                    || (),
+                )
+                .next()
             };
             // The test ends only at the interrupt, so its inspection must be reported while it
             // runs.
@@ -212,17 +270,25 @@ impl Tester {
 
     /// Runs one test, and confirms its result if a shortcut may have caused it.
     ///
-    /// The first run is fast: it forks processes and leaps over time. The confirmation starts fresh
+    /// The first run is fast: it forks or reuses processes, and leaps over time. The confirmation starts fresh
     /// processes and steps through time, which is slow only because a sweeper needs its turns. So it
     /// may leap too if the system has no sweeper.
-    fn test(&self, test: &TestCase, inspect: Option<&Sender<Inspection>>, slot: &Slot) -> Tested {
+    fn test(
+        &self,
+        test: &TestCase,
+        inspect: Option<&Sender<Inspection>>,
+        ticket: Option<Ticket>,
+        slot: &Slot,
+    ) -> Tested {
         let started = now();
         let context = &self.recorder.context;
         let Attempted {
             attempt,
             outcome,
             shortcut,
-        } = self.attempt(test, context, inspect, slot);
+            was_warm,
+        } = self.attempt(test, context, inspect, ticket.as_ref(), slot);
+        let pool = ticket.map(|ticket| ticket.pool());
         let confirmation = RefCell::new(None);
         // `Decisive` means that the state changed across a leap. Another leap cannot confirm that.
         let could_leap = outcome.awaited_sweeper && shortcut != Shortcut::Decisive;
@@ -241,6 +307,14 @@ impl Tester {
             context
                 .timings
                 .add_confirmation(test.to_string(), now() - began);
+            if let Some(pool) = pool
+                .as_ref()
+                .filter(|_| was_warm && shortcut != Shortcut::Decisive)
+                && careful.outcome.mark == Mark::Survived
+            {
+                let reason = "a test has failed only on reused processes".to_owned();
+                pool.record_failure(&test.kind, reason);
+            }
             confirmation.replace(Some(careful.attempt));
             careful.outcome
         };
@@ -287,7 +361,7 @@ impl Tester {
             has_no_sweeper: may_leap,
             ..self.recorder.context.careful()
         };
-        let attempted = self.attempt(test, &context, None, slot);
+        let attempted = self.attempt(test, &context, None, None, slot);
         if may_leap && attempted.shortcut == Shortcut::Decisive {
             let may_leap = false;
             return self.rerun(test, may_leap, slot);
@@ -301,6 +375,7 @@ impl Tester {
         test: &TestCase,
         context: &Context,
         inspect: Option<&Sender<Inspection>>,
+        ticket: Option<&Ticket>,
         slot: &Slot,
     ) -> Attempted {
         let request = &context.request;
@@ -332,14 +407,17 @@ impl Tester {
                 suspicions: &self.suspicions,
                 name: format!("{}-{number}", test.id()),
                 inspect: inspect.map(|sender| (sender.clone(), self.interrupt.clone())),
+                // Only fresh processes can show that a call is never made.
+                ticket: ticket.filter(|_| number == 1 || forces_follow_up),
             };
             let result = trial.run(slot);
-            let least_shortcut = if context.has_forked() {
+            let was_warm = result.as_ref().is_ok_and(|tried| tried.was_warm);
+            let least_shortcut = if context.has_forked() || was_warm {
                 Shortcut::Forked
             } else {
                 Shortcut::None
             };
-            let (run, judgment) = match result {
+            let Tried { run, judgment, .. } = match result {
                 Ok(result) => result,
                 Err(error @ RehearsalError::Refused { .. }) => {
                     return Attempted::error(test, &error, Shortcut::None);
@@ -370,6 +448,7 @@ impl Tester {
                         attempt,
                         outcome,
                         shortcut,
+                        was_warm,
                     };
                 }
                 Some(Retry::Missed) => {
@@ -410,8 +489,9 @@ pub(crate) fn run_concurrent(
                 suspicions: &channel().0,
                 name: format!("fault-free-{}-at-once-{}", load.messages, 2 * kind + number),
                 inspect: None,
+                ticket: None,
             };
-            trial.run(slot)
+            trial.run(slot).map(|tried| (tried.run, tried.judgment))
         }
     });
     let runs = run_jobs(jobs.into(), interrupt)?.into_iter();

@@ -1,4 +1,4 @@
-//! Runs one test on a fresh deployment: injects the fault, waits for the system to recover, and
+//! Runs one test on one deployment: injects the fault, waits for the system to recover, and
 //! records its states. The judge decides how long each wait goes on.
 
 use std::cell::Cell;
@@ -12,16 +12,17 @@ use rehearsal_checker::history::Event;
 use rehearsal_checker::model::Delivery;
 use rehearsal_checker::timeline;
 use rehearsal_core::evidence::{AnsweredCall, Moment, Reason};
-use rehearsal_core::ids::{CallId, FaultId};
-use rehearsal_engine::rehearsal::{Passed, ProcessError, RehearsalError, Stride};
+use rehearsal_core::ids::{CallId, FaultId, Incarnation};
+use rehearsal_engine::rehearsal::{Passed, Plan, ProcessError, RehearsalError, Stride};
 use rehearsal_manifest::protocol::ReceiveMode;
+use rehearsal_run::scheduler::Runtime;
 use rehearsal_run::{Interrupt, Slot};
 use rehearsal_verdict::behavior::workload::Workload;
 use rehearsal_verdict::compare::{Difference, State};
 use rehearsal_verdict::judge::classify::Assessment;
 use rehearsal_verdict::judge::standing::Standing;
 use rehearsal_verdict::judge::test::{Course, Judge, Judgment, Need};
-use rehearsal_verdict::model::point::TestCase;
+use rehearsal_verdict::model::point::{Load, TestCase};
 use rehearsal_verdict::recording::control::Variant;
 use rehearsal_verdict::recording::test::{
     Abort, AbortCause, Chance, Check, Circumstances, Incidents, Injected, Observed, SecondRun,
@@ -32,8 +33,9 @@ use rehearsal_verdict::timing::horizon::Age;
 use rehearsal_verdict::{FaultKind, Mark};
 
 use crate::observe::recorder::Recorder;
+use crate::run::pool::{Ticket, Warm};
 use crate::system::clock::sleep;
-use crate::system::deployment::{Context, Deployment, Ended};
+use crate::system::deployment::{Context, Deployment, Ended, Paused};
 use crate::system::inject::{FaultPhase, prepare};
 use crate::system::timings::Part;
 
@@ -73,6 +75,36 @@ pub(crate) struct Trial<'a> {
     pub(crate) name: String,
     /// If set, the deployment is sent here and keeps running until the interrupt.
     pub(crate) inspect: Option<(Sender<Inspection>, Interrupt)>,
+    /// If set, the test may use the processes of an earlier one, and leave them to the next.
+    pub(crate) ticket: Option<&'a Ticket>,
+}
+
+/// The result of a [`Trial`].
+pub(crate) struct Tried {
+    pub(crate) run: TestRun,
+    pub(crate) judgment: Judgment,
+    /// Whether its processes had run another test.
+    pub(crate) was_warm: bool,
+}
+
+/// What is left of a test when its deployment has ended or paused.
+struct Rehearsed {
+    observed: Result<Observed, Abort>,
+    ended: Ended,
+    paused: Option<Paused>,
+    /// On warm processes: whether they have acted like fresh ones until their fault.
+    has_usual_start: Option<bool>,
+}
+
+/// Returns the plan for `test`, or for a run without faults.
+pub(crate) fn plan(context: &Context, load: &Load, test: Option<&TestCase>) -> Plan {
+    // The additional message is the follow-up message.
+    let mut plan = context.plan(load, load.messages + 1, Variant::FIRST);
+    if let Some(test) = test {
+        prepare(test, context.manifest(), &mut plan);
+        context.lend_snapshots(&mut plan);
+    }
+    plan
 }
 
 /// What a test knows when its recovery begins.
@@ -123,15 +155,96 @@ struct Recovery<'a> {
 impl<'a> Trial<'a> {
     /// Runs the rehearsal, and judges it after its deployment has ended. If the state differs, this
     /// can start further control runs.
-    pub(crate) fn run(&self, slot: &Slot) -> Result<(TestRun, Judgment), RehearsalError> {
+    pub(crate) fn run(&self, slot: &Slot) -> Result<Tried, RehearsalError> {
         // The controls come first, because the running test compares its state with theirs. If they
         // fail, the judge reports that.
         let with_follow_up = self.judge.needs_follow_up(self.forces_follow_up).then(|| {
             let derive = || self.judge.workload.with_follow_up();
             self.recorder.with_controls(self.context, slot, derive).ok()
         });
-        let rehearsed = slot.block_on(self.rehearse(slot, with_follow_up.flatten()));
-        let (observed, ended) = rehearsed.map_err(RehearsalError::Thread)??;
+        let with_follow_up = with_follow_up.flatten();
+        let warm = self
+            .ticket
+            .and_then(|ticket| Some((ticket, ticket.take()?)));
+        if let Some((ticket, warm)) = warm
+            && let Some(tried) = self.run_warm(ticket, warm, slot, with_follow_up)?
+        {
+            return Ok(tried);
+        }
+        let runtime = Runtime::new().map_err(RehearsalError::Thread)?;
+        let rehearse = async {
+            let deployment = self.start().await?;
+            Ok::<_, RehearsalError>(self.rehearse(deployment, slot, with_follow_up).await)
+        };
+        let rehearsed = runtime.block_on(slot.unless_cancelled(rehearse));
+        Ok(self.judge(rehearsed.map_err(RehearsalError::Thread)??, runtime, slot))
+    }
+
+    /// Runs the test on processes that have run another one. Returns `None` if it needs fresh ones.
+    fn run_warm(
+        &self,
+        ticket: &Ticket,
+        warm: Warm,
+        slot: &Slot,
+        with_follow_up: Option<&'a Workload>,
+    ) -> Result<Option<Tried>, RehearsalError> {
+        let Warm {
+            runtime,
+            deployment,
+        } = warm;
+        let rehearse = async {
+            let load = &self.judge.workload.load;
+            let plan = plan(self.context, load, self.judge.test);
+            let timer = self.context.timings.begin(Part::Reset);
+            let title = self.title();
+            let resumed = self
+                .context
+                .resume(deployment, &self.name, &title, &plan, load);
+            let deployment = resumed.await.map_err(|reason| reason.to_string())?;
+            wait_for_startup(&deployment).await;
+            drop(timer);
+            Ok(self.rehearse(deployment, slot, with_follow_up).await)
+        };
+        let rehearsed = runtime.block_on(slot.unless_cancelled(rehearse));
+        let reason = match rehearsed.map_err(RehearsalError::Thread)? {
+            Err(reason) => reason,
+            Ok(rehearsed) if rehearsed.has_usual_start == Some(false) => {
+                "a process acts differently after an earlier test".to_owned()
+            }
+            Ok(rehearsed) => {
+                let tried = self.judge(rehearsed, runtime, slot);
+                let mark = tried.judgment.assessment.mark();
+                if mark == Mark::Survived || mark.is_failure() {
+                    ticket.record_success();
+                    return Ok(Some(tried));
+                }
+                // Only the first use of a process may make that call, which says nothing about other tests.
+                if mark == Mark::Unreached {
+                    return Ok(None);
+                }
+                "a test had no result on reused processes".to_owned()
+            }
+        };
+        tracing::debug!(test = %self.title(), reason, "the test needs fresh processes");
+        ticket.record_failure(reason);
+        Ok(None)
+    }
+
+    /// Leaves a paused deployment to the next test, and then judges its run.
+    fn judge(&self, rehearsed: Rehearsed, runtime: Runtime, slot: &Slot) -> Tried {
+        let Rehearsed {
+            observed,
+            ended,
+            paused,
+            has_usual_start,
+        } = rehearsed;
+        match self.ticket.zip(paused) {
+            Some((ticket, deployment)) => ticket.keep(Warm {
+                runtime,
+                deployment,
+            }),
+            None => drop(runtime),
+        }
         let hit = observed
             .iter()
             .flat_map(|observed| &observed.hits)
@@ -161,47 +274,77 @@ impl<'a> Trial<'a> {
             run.excerpt = self.excerpt(&ended, fault_time);
         }
         self.judge.compact(&mut run);
-        Ok((run, judgment))
+        Tried {
+            run,
+            judgment,
+            was_warm: has_usual_start.is_some(),
+        }
     }
 
-    /// Starts a deployment, observes the test on it, and ends it. The outer error means that the
-    /// deployment did not start. The inner error comes from the test, which then still has a
-    /// history.
-    async fn rehearse(
-        &self,
-        slot: &Slot,
-        with_follow_up: Option<&'a Workload>,
-    ) -> Result<(Result<Observed, Abort>, Ended), RehearsalError> {
-        let manifest = self.context.manifest();
-        let load = &self.judge.workload.load;
-        // The additional message is the follow-up message.
-        let mut plan = self.context.plan(load, load.messages + 1, Variant::FIRST);
-        if let Some(test) = self.judge.test {
-            prepare(test, manifest, &mut plan);
-            self.context.lend_snapshots(&mut plan);
-        }
+    fn title(&self) -> String {
+        let test = self.judge.test;
+        test.map_or_else(|| format!("control run {}", self.name), TestCase::to_string)
+    }
 
-        let title = self
-            .judge
-            .test
-            .map_or_else(|| format!("control run {}", self.name), TestCase::to_string);
+    async fn start(&self) -> Result<Deployment, RehearsalError> {
+        let load = &self.judge.workload.load;
+        let plan = plan(self.context, load, self.judge.test);
         // Careful steps in a run that takes shortcuts mean a confirmation, or `limits.recovery`.
-        let permit = match self.context.stride {
+        let _permit = match self.context.stride {
             Stride::Careful if self.context.request.takes_shortcuts() => {
                 self.context.starts.admit(|| false).await
             }
             _ => None,
         };
-        let timer = self.context.timings.begin(Part::Start);
+        let _timer = self.context.timings.begin(Part::Start);
         let deployment = self
             .context
-            .start(Part::Start, &self.name, &title, &plan, load)
+            .start(Part::Start, &self.name, &self.title(), &plan, load)
             .await?;
-        while !deployment.activity(|activity| activity.starting().is_empty()) {
-            deployment.pass(2 * TICK).await;
+        wait_for_startup(&deployment).await;
+        Ok(deployment)
+    }
+
+    /// Runs `messages.setup` on fresh processes, and saves their state if they are worth keeping.
+    async fn set_up(&self, deployment: &Deployment) -> Result<(), RehearsalError> {
+        if deployment.is_warm() {
+            return Ok(());
         }
-        drop(timer);
-        drop(permit);
+        deployment.set_up().await?;
+        if let Some(ticket) = self.ticket
+            && ticket.is_worth_keeping(deployment.cpu_time())
+            && let Err(reason) = deployment.save_state().await
+        {
+            ticket.record_failure(reason.to_string());
+        }
+        Ok(())
+    }
+
+    /// Returns the processes that the next test must replace. `mark` is the result so far.
+    fn unfit_processes(
+        &self,
+        deployment: &Deployment,
+        observed: &Observed,
+        mark: Mark,
+    ) -> Vec<Incarnation> {
+        if mark == Mark::Survived {
+            return Vec::new();
+        }
+        let faults = observed.injected.faults.iter();
+        let hits: Vec<_> = faults
+            .filter_map(|fault| deployment.rehearsal().hits(*fault).pop())
+            .collect();
+        self.judge
+            .unfit_processes(&hits, &deployment.calls().answered)
+    }
+
+    /// Observes the test on a deployment, and ends the test. An error in between leaves a history.
+    async fn rehearse(
+        &self,
+        deployment: Deployment,
+        slot: &Slot,
+        with_follow_up: Option<&'a Workload>,
+    ) -> Rehearsed {
         let observed = self.observe(&deployment, slot, with_follow_up).await;
         let mut observed = observed.map_err(|error| to_abort(&error));
         let mut assessment = Assessment::default();
@@ -246,8 +389,19 @@ impl<'a> Trial<'a> {
             }
         }
         let _timer = self.context.timings.begin(Part::Stop);
-        let mut ended = deployment
-            .end(assessment.mark().conclusion(), problems)
+        let has_usual_start = deployment.is_warm().then(|| {
+            let is_usual = |observed: &Observed| {
+                self.judge
+                    .has_usual_start(observed, &deployment.calls().answered)
+            };
+            observed.as_ref().is_ok_and(is_usual)
+        });
+        let may_keep = self.ticket.is_some() && has_usual_start != Some(false);
+        let unfit = observed.as_ref().ok().filter(|_| may_keep);
+        let unfit =
+            unfit.map(|observed| self.unfit_processes(&deployment, observed, assessment.mark()));
+        let (mut ended, paused) = deployment
+            .end_test(assessment.mark().conclusion(), problems, unfit)
             .await;
         // The rules know nothing of a second chance, and would take it for the system's own recovery.
         if let Some(Recorded {
@@ -260,7 +414,12 @@ impl<'a> Trial<'a> {
             ended.entries.truncate(entries);
             ended.calls.truncate(calls);
         }
-        Ok((observed, ended))
+        Rehearsed {
+            observed,
+            ended,
+            paused,
+            has_usual_start,
+        }
     }
 
     /// Submits the message again. Returns `None` if the system does not get to the end of its job.
@@ -327,7 +486,7 @@ impl<'a> Trial<'a> {
             sleeps_when_idle: self.judge.workload.runs[0].has_slept,
             rival_lag: Cell::new(None),
         };
-        deployment.set_up().await?;
+        self.set_up(deployment).await?;
         // This comes after the setup, whose writes must not count as the work of a message.
         let initial = deployment.state().await?;
         let submitted = deployment.now();
@@ -755,6 +914,12 @@ impl<'a> Trial<'a> {
         });
         let cited: Vec<u64> = cited.map(|entry| entry.seq).collect();
         timeline::failure_excerpt(&ended.entries, &cited)
+    }
+}
+
+async fn wait_for_startup(deployment: &Deployment) {
+    while !deployment.activity(|activity| activity.starting().is_empty()) {
+        deployment.pass(2 * TICK).await;
     }
 }
 

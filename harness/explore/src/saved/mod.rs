@@ -143,6 +143,7 @@ impl Saved {
             &manifest.name,
             request,
             request.fork,
+            request.reuse,
         ))?);
         let place = (checkout.root(), manifest.path.file_name());
         let entry = cache.entry(&format!("{key}-{}", short_digest(format!("{place:?}"))));

@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -13,8 +14,8 @@ use rehearsal_core::evidence::{AnsweredCall, FileAccess, Moment, Reason, Rejecti
 use rehearsal_core::ids::{CallId, Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
-    DependencyError, Environment, Housekeeping, LongWait, Passed, Plan, Rehearsal, RehearsalError,
-    RehearsalInfo, Snapshots, Stride, Submission, WaitOptions,
+    DependencyError, Environment, Housekeeping, LongWait, NotReusable, Passed, Plan, Rehearsal,
+    RehearsalError, RehearsalInfo, Snapshots, Stride, Submission, WaitOptions,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
@@ -36,6 +37,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::system::clock::{now, sleep, wall_time};
 use crate::system::file_logs::FileLogs;
+use crate::system::on_demand::OnDemand;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::{CpuMeter, Part, Timer, Timings};
@@ -78,6 +80,7 @@ pub(crate) struct Context {
     pub(crate) refused_connections: Refusals,
     /// `None` if the results will not be saved.
     pub(crate) file_logs: Option<FileLogs>,
+    pub(crate) on_demand: OnDemand,
 }
 
 impl Context {
@@ -95,6 +98,7 @@ impl Context {
             stride: Stride::Careful,
             snapshots: None,
             has_no_sweeper: false,
+            on_demand: OnDemand::default(),
             ..self.clone()
         }
     }
@@ -115,6 +119,12 @@ impl Context {
         let kind = kinds.keys().next().map_or("plain", String::as_str);
         for number in 1..=messages {
             plan.declare(&message(number), load.kind_of(number).unwrap_or(kind));
+        }
+        for role in self.on_demand.roles().iter() {
+            let submit = |number| self.manifest().messages.submit_of(load.kind_of(number));
+            if (1..=messages).all(|number| submit(number).role() != Some(role)) {
+                plan.start_on_demand(role.clone());
+            }
         }
         plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant.number()));
         if let Some(sets) = &self.snapshots {
@@ -140,6 +150,22 @@ impl Context {
         }
     }
 
+    /// Returns the header of the rehearsal `name`, and its empty directory.
+    fn prepare(&self, name: &str, title: &str) -> (RehearsalInfo, PathBuf) {
+        let info = RehearsalInfo {
+            run: self.request.run.clone(),
+            scenario: title.to_owned(),
+            location: name.to_owned(),
+            seed: self.request.seed,
+            // Ending a visibility timeout early would make the recovery look faster than it is.
+            real_time: self.manifest().limits.recovery.is_some() && !self.request.real_time,
+        };
+        let directory = self.request.directory.join(name);
+        // A run that is repeated replaces its files. Usually there are none.
+        let _ = std::fs::remove_dir_all(&directory);
+        (info, directory)
+    }
+
     /// Starts a deployment that writes its files to the subdirectory `name`. Its CPU time belongs to `part`.
     pub(crate) async fn start(
         &self,
@@ -149,31 +175,65 @@ impl Context {
         plan: &Plan,
         load: &Load,
     ) -> Result<Deployment, RehearsalError> {
-        let info = RehearsalInfo {
-            run: self.request.run.clone(),
-            scenario: title.to_owned(),
-            location: name.to_owned(),
-            seed: self.request.seed,
-            // Ending a visibility timeout early would make the recovery look faster than it is.
-            real_time: self.manifest().limits.recovery.is_some() && !self.request.real_time,
-        };
+        let (info, directory) = self.prepare(name, title);
         let started = now().into();
         let clock = wall_time();
-        let directory = self.request.directory.join(name);
-        // A run that is repeated replaces its files. Usually there are none.
-        let _ = std::fs::remove_dir_all(&directory);
         let rehearsal = Rehearsal::start(&self.environment, plan, &info, directory).await;
         if let Err(RehearsalError::Refused { refusals, .. }) = &rehearsal {
             self.refused_connections.add(refusals, load.is_sample());
         }
-        Ok(Deployment {
+        let lasting = Lasting {
             rehearsal: rehearsal?,
+            clock,
+            saved_at: OnceCell::new(),
+            calls: RefCell::default(),
+            meter: CpuMeter::new(&self.timings, part),
+        };
+        Ok(self.begin(lasting, started, plan, load))
+    }
+
+    /// Like [`Self::start`], but on the processes of an earlier test. Ends them if that fails.
+    pub(crate) async fn resume(
+        &self,
+        paused: Paused,
+        name: &str,
+        title: &str,
+        plan: &Plan,
+        load: &Load,
+    ) -> Result<Deployment, NotReusable> {
+        let Paused { mut lasting, unfit } = paused;
+        let (info, directory) = self.prepare(name, title);
+        lasting.switch(Part::Reset);
+        let started = lasting.rehearsal.timekeeper().time().now().into();
+        if let Err(reason) = lasting
+            .rehearsal
+            .resume(plan, &info, directory, &unfit)
+            .await
+        {
+            lasting.rehearsal.end().await;
+            return Err(reason);
+        }
+        let calls = lasting.calls.take();
+        lasting.calls = calls
+            .for_next_test(&lasting.rehearsal.incarnations())
+            .into();
+        let now = lasting.rehearsal.timekeeper().time().wall_time();
+        Ok(Deployment {
+            earlier_tests: lasting.saved_at.get().map(|saved_at| *saved_at..now),
+            ..self.begin(lasting, started, plan, load)
+        })
+    }
+
+    fn begin(&self, lasting: Lasting, started: Moment, plan: &Plan, load: &Load) -> Deployment {
+        Deployment {
+            lasting,
+            earlier_tests: None,
+            on_demand: self.on_demand.clone(),
             refused_connections: self.refused_connections.clone(),
             is_sample: load.is_sample(),
             routine: self.routine.clone(),
             messages: plan.messages().count(),
             started,
-            clock,
             disturbed: Cell::new(started),
             open_submissions: Cell::new(0),
             uncertain_submission: OnceCell::new(),
@@ -186,10 +246,8 @@ impl Context {
             is_control: false,
             is_repeating: Cell::new(false),
             refusals: RefCell::default(),
-            calls: RefCell::default(),
             hang: Notify::new(),
-            meter: CpuMeter::new(&self.timings, part),
-        })
+        }
     }
 }
 
@@ -223,15 +281,47 @@ pub(crate) fn message(number: u32) -> MessageName {
     MessageName::new(format!("M{number}"))
 }
 
+/// The part of a deployment that can outlast a test.
+struct Lasting {
+    rehearsal: Rehearsal,
+    /// When the deployment started.
+    clock: SystemTime,
+    /// When the state was saved from which further tests start.
+    saved_at: OnceCell<SystemTime>,
+    calls: RefCell<Calls>,
+    meter: CpuMeter,
+}
+
+impl Lasting {
+    fn switch(&self, part: Part) {
+        self.meter.switch(part, || self.rehearsal.cpu_times());
+    }
+}
+
+/// A deployment between two tests.
+pub(crate) struct Paused {
+    lasting: Lasting,
+    /// The processes that the next test must replace.
+    unfit: Vec<Incarnation>,
+}
+
+impl Paused {
+    pub(crate) async fn end(mut self) {
+        self.lasting.rehearsal.end().await;
+    }
+}
+
 /// A running rehearsal.
 pub(crate) struct Deployment {
-    rehearsal: Rehearsal,
+    lasting: Lasting,
+    /// The time that has gone by in other tests on the same processes. No record can be from then.
+    earlier_tests: Option<Range<SystemTime>>,
+    on_demand: OnDemand,
     refused_connections: Refusals,
     is_sample: bool,
     routine: SharedRoutine,
     messages: usize,
     started: Moment,
-    clock: SystemTime,
     /// When the harness last submitted a message or injected a fault.
     disturbed: Cell<Moment>,
     /// The number of submissions that are waiting for their result.
@@ -254,10 +344,8 @@ pub(crate) struct Deployment {
     is_repeating: Cell<bool>,
     /// In a race: the status of each message that the system has refused.
     refusals: RefCell<BTreeMap<u32, u16>>,
-    calls: RefCell<Calls>,
     /// Tells the open submissions about [`Self::abandon`].
     hang: Notify,
-    meter: CpuMeter,
 }
 
 /// The record of a rehearsal that has ended.
@@ -283,16 +371,16 @@ impl Deployment {
 
     /// Begins another part of a test.
     pub(crate) fn begin_part<'t>(&self, timings: &'t Timings, part: Part) -> Timer<'t> {
-        self.meter.switch(part, || self.rehearsal.cpu_times());
+        self.lasting.switch(part);
         timings.begin(part)
     }
 
     pub(crate) fn rehearsal(&self) -> &Rehearsal {
-        &self.rehearsal
+        &self.lasting.rehearsal
     }
 
     pub(crate) fn manifest(&self) -> &Manifest {
-        self.rehearsal.manifest()
+        self.rehearsal().manifest()
     }
 
     pub(crate) fn routine(&self) -> Arc<Routine> {
@@ -301,18 +389,18 @@ impl Deployment {
 
     /// Returns the time that the processes see.
     pub(crate) fn now(&self) -> Moment {
-        self.rehearsal.timekeeper().time().now().into()
+        self.rehearsal().timekeeper().time().now().into()
     }
 
     /// Returns whether waiting for this deployment takes CPU time instead of real time.
     pub(crate) fn is_skipping(&self) -> bool {
-        let time = self.rehearsal.timekeeper().time();
+        let time = self.rehearsal().timekeeper().time();
         time.obstacle().is_none() && !time.skipped().is_zero()
     }
 
     /// Returns whether time can never be skipped. On a busy machine, the first skip can come late.
     pub(crate) fn waits_in_real_time(&self) -> bool {
-        let time = self.rehearsal.timekeeper().time();
+        let time = self.rehearsal().timekeeper().time();
         time.clock().is_none() || time.obstacle().is_some()
     }
 
@@ -345,7 +433,7 @@ impl Deployment {
     }
 
     fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
-        let mut wait = self.rehearsal.timekeeper().begin(options)?;
+        let mut wait = self.rehearsal().timekeeper().begin(options)?;
         wait.set_housekeeping(Arc::clone(&self.housekeeping));
         self.has_hurried.set(self.stride == Stride::Fast);
         Some(wait)
@@ -357,7 +445,7 @@ impl Deployment {
 
     /// Waits for a short time, in which every timer fires on time.
     pub(crate) async fn pass(&self, duration: Duration) {
-        self.rehearsal.timekeeper().pass(duration).await;
+        self.rehearsal().timekeeper().pass(duration).await;
     }
 
     /// Skips up to `length`, and asks `is_done` whenever the system has done something new. Returns
@@ -416,14 +504,14 @@ impl Deployment {
     /// Returns the calls up to now.
     pub(crate) fn calls(&self) -> Ref<'_, Calls> {
         {
-            let calls = &mut *self.calls.borrow_mut();
-            calls.set_running(&self.rehearsal.incarnations(), self.started, self.now());
-            for answered in self.rehearsal.answered_calls(calls.answered.len()) {
+            let calls = &mut *self.lasting.calls.borrow_mut();
+            calls.set_running(&self.rehearsal().incarnations(), self.started, self.now());
+            for answered in self.rehearsal().answered_calls(calls.answered.len()) {
                 calls.record_answered(answered);
             }
-            calls.set_open(self.rehearsal.open_calls(), self.now());
+            calls.set_open(self.rehearsal().open_calls(), self.now());
         }
-        self.calls.borrow()
+        self.lasting.calls.borrow()
     }
 
     /// Asks a question about what the processes are doing now.
@@ -460,7 +548,7 @@ impl Deployment {
     async fn read_state(&self) -> Result<State, RehearsalError> {
         let deadline = self.now() + self.manifest().limits.idle;
         loop {
-            match self.rehearsal.state().await {
+            match self.rehearsal().state().await {
                 Err(RehearsalError::Dependency(DependencyError::State { .. }))
                     if self.now() < deadline =>
                 {
@@ -468,9 +556,11 @@ impl Deployment {
                 }
                 stores => {
                     let stores = stores?.into_iter().chain(self.refused_requests()).collect();
-                    let keeper = self.rehearsal.timekeeper();
-                    let state = State::new(stores, self.clock, keeper.time().wall_time());
-                    return Ok(state.with_silences(&keeper.silences()));
+                    let keeper = self.rehearsal().timekeeper();
+                    let state = State::new(stores, self.lasting.clock, keeper.time().wall_time());
+                    let mut silences = keeper.silences();
+                    silences.extend(self.earlier_tests.clone());
+                    return Ok(state.with_silences(&silences));
                 }
             }
         }
@@ -499,7 +589,7 @@ impl Deployment {
             if manifest.dependencies[dependency]
                 .config
                 .is_dead_letter(queue)
-                && self.rehearsal.queues().visible_count(queue).await? > 0
+                && self.rehearsal().queues().visible_count(queue).await? > 0
             {
                 return Ok(Some(queue.to_owned()));
             }
@@ -509,7 +599,7 @@ impl Deployment {
 
     /// Returns the exceptions that the workers have printed. A server's failure shows in its reply.
     pub(crate) fn exceptions(&self) -> Vec<StackTrace> {
-        let observer = self.rehearsal.observer();
+        let observer = self.rehearsal().observer();
         workers(self.manifest())
             .flat_map(|role| StackTrace::find_all(role, &observer.output_of(role)))
             .collect()
@@ -517,10 +607,10 @@ impl Deployment {
 
     /// Prepares a started deployment for its workload. Waits for the work of `messages.setup`.
     pub(crate) async fn set_up(&self) -> Result<(), RehearsalError> {
-        self.rehearsal.advance_new_sequences().await?;
-        self.rehearsal.read_catalogs().await?;
+        self.rehearsal().advance_new_sequences().await?;
+        self.rehearsal().read_catalogs().await?;
         if self.manifest().messages.setup.is_some() {
-            self.rehearsal.client().set_up().await?;
+            self.rehearsal().client().set_up().await?;
             self.disturb();
             self.watch(async |pending, quiet| Ok(pending.is_empty() && quiet > MIN_PAUSE))
                 .await?;
@@ -532,7 +622,8 @@ impl Deployment {
     fn withhold(&self, change: impl FnOnce(&mut BTreeSet<u32>)) {
         let mut withholding = self.withholding.borrow_mut();
         change(&mut withholding);
-        self.rehearsal.withhold_deliveries(!withholding.is_empty());
+        self.rehearsal()
+            .withhold_deliveries(!withholding.is_empty());
     }
 
     /// Submits the first message again, while its first submission is still held.
@@ -543,7 +634,7 @@ impl Deployment {
 
     /// Lets time be skipped although a fault holds `call`, and a submission may be waiting for it.
     pub(crate) fn abandon(&self, call: CallId) {
-        self.rehearsal.timekeeper().abandon(call);
+        self.rehearsal().timekeeper().abandon(call);
         self.hang.notify_waiters();
     }
 
@@ -572,12 +663,12 @@ impl Deployment {
         let message = message(number);
         let mut deadline = None;
         // The client waits and retries in real time.
-        let time = self.rehearsal.timekeeper().time();
+        let time = self.rehearsal().timekeeper().time();
         let mut hold = time.hold();
         loop {
             self.open_submissions.update(|count| count + 1);
             self.withhold(|withholding| _ = withholding.insert(number));
-            let client = self.rehearsal.client();
+            let client = self.rehearsal().client();
             let mut submitting = std::pin::pin!(client.submit(&message));
             let submission = tokio::select! {
                 submission = &mut submitting => submission,
@@ -607,7 +698,7 @@ impl Deployment {
             // A saved request cannot adapt, so its repeat is refused if the first attempt took effect.
             // The state then shows whether the work was finished.
             let is_sample = self
-                .rehearsal
+                .rehearsal()
                 .observer()
                 .submit_of(&message)
                 .sample()
@@ -619,7 +710,10 @@ impl Deployment {
             let limit = self.manifest().limits.idle;
             // The limit starts only now, so that the first attempt and a restart do not use it up.
             let deadline = *deadline.get_or_insert_with(|| self.now() + limit);
-            let cause = self.rehearsal.observer().rejection_cause(&message, status);
+            let cause = self
+                .rehearsal()
+                .observer()
+                .rejection_cause(&message, status);
             if cause == RejectionCause::Command {
                 let reason =
                     format!("the `messages.submit` command failed without a fault: {reason}");
@@ -647,7 +741,7 @@ impl Deployment {
     /// Waits until the processes are ready, because a slow start says nothing about the system.
     async fn wait_for_servers(&self) -> Result<(), RehearsalError> {
         // The engine reports an error if a process misses its `ready_within`.
-        while is_starting(&self.rehearsal.pending_work().await?)
+        while is_starting(&self.rehearsal().pending_work().await?)
             && self.calls().most_starts() <= MAX_STARTS
         {
             sleep(RETRY_DELAY).await;
@@ -694,7 +788,7 @@ impl Deployment {
 
     /// Returns the work that the queues, the processes and the manifest's backlogs show.
     pub(crate) async fn pending(&self) -> Result<Vec<Reason>, RehearsalError> {
-        let mut reasons = self.rehearsal.pending_work().await?;
+        let mut reasons = self.rehearsal().pending_work().await?;
         // Other brokers report their in-flight messages themselves.
         reasons.retain(|reason| match reason {
             Reason::InFlight { owner, .. } => self.is_pushed(owner),
@@ -727,7 +821,7 @@ impl Deployment {
         mut check: impl AsyncFnMut(&[Reason], Duration) -> Result<bool, RehearsalError>,
     ) -> Result<Option<Unfinished>, RehearsalError> {
         let mut limit = TimeLimit::new(&self.manifest().limits, self.now());
-        let clock = self.rehearsal.timekeeper().time().clock();
+        let clock = self.rehearsal().timekeeper().time().clock();
         // The number of rounds in which a process was computing. Each counts as progress.
         let mut computed = 0;
         loop {
@@ -767,18 +861,57 @@ impl Deployment {
         }
     }
 
+    /// Returns whether the processes have run another test.
+    pub(crate) fn is_warm(&self) -> bool {
+        self.earlier_tests.is_some()
+    }
+
+    /// Returns the CPU time that the running processes have used.
+    pub(crate) fn cpu_time(&self) -> Duration {
+        self.rehearsal().cpu_times().map(|(_, time)| time).sum()
+    }
+
+    /// Remembers the current state, from which further tests can then start.
+    pub(crate) async fn save_state(&self) -> Result<(), NotReusable> {
+        self.rehearsal().save_state().await?;
+        let now = self.rehearsal().timekeeper().time().wall_time();
+        self.lasting.saved_at.get_or_init(|| now);
+        Ok(())
+    }
+
     /// Stops the deployment. `problems` are recorded in the history.
-    pub(crate) async fn end(mut self, conclusion: Conclusion, problems: Vec<String>) -> Ended {
+    pub(crate) async fn end(self, conclusion: Conclusion, problems: Vec<String>) -> Ended {
+        self.end_test(conclusion, problems, None).await.0
+    }
+
+    /// Like [`Self::end`]. If `unfit` is set, tries to keep all but those processes for another test.
+    pub(crate) async fn end_test(
+        mut self,
+        conclusion: Conclusion,
+        problems: Vec<String>,
+        unfit: Option<Vec<Incarnation>>,
+    ) -> (Ended, Option<Paused>) {
         // Both are read before the shutdown, whose kills would look like part of the test.
         let calls = self.calls().answered.clone();
-        let entries = self.rehearsal.history().entries();
-        self.meter.switch(Part::Stop, || self.rehearsal.cpu_times());
-        let starts = entries.iter().filter(|entry| {
-            matches!(&entry.event, Event::Started { incarnation, .. } if self.manifest().processes.contains_key(&incarnation.role))
+        let entries = self.rehearsal().history().entries();
+        self.lasting.switch(Part::Stop);
+        let starts = entries.iter().filter_map(|entry| match &entry.event {
+            Event::Started { incarnation, .. } => Some(incarnation.clone()),
+            _ => None,
         });
-        self.meter.add_starts(starts.count());
-        self.rehearsal.conclude(conclusion, problems);
-        self.rehearsal.end().await;
+        let is_process =
+            |started: &Incarnation| self.manifest().processes.contains_key(&started.role);
+        self.lasting.meter.add_starts(starts.filter(is_process));
+        // A start in the middle of a job changes its calls and its pace.
+        let demanded = self.rehearsal().demanded_roles();
+        self.on_demand
+            .roles()
+            .retain(|role| !demanded.contains(role));
+        self.rehearsal().conclude(conclusion, problems);
+        let is_paused = unfit.is_some() && self.lasting.rehearsal.pause().await;
+        if !is_paused {
+            self.lasting.rehearsal.end().await;
+        }
         // A timeline leaves out the calls that belong to no known message, unless they are cited.
         let routine = self.routine();
         let work = calls.iter().filter(|call| routine.is_work(call));
@@ -788,18 +921,24 @@ impl Deployment {
             _ => None,
         });
         let cited: Vec<u64> = cited.collect();
+        let rehearsal = self.rehearsal();
         // The result does not depend on the timeline, and the report says if it is missing.
-        let _ = self.rehearsal.write_timeline(true, &cited);
-        let refusals = self.rehearsal.refusals();
+        let _ = rehearsal.write_timeline(true, &cited);
+        let refusals = rehearsal.refusals();
         self.refused_connections.add(&refusals, self.is_sample);
-        Ended {
-            check: self.rehearsal.check(),
-            history: self.rehearsal.history().path().to_owned(),
+        let ended = Ended {
+            check: rehearsal.check(),
+            history: rehearsal.history().path(),
             entries,
             calls,
             refusals,
-            network_warnings: self.rehearsal.network_warnings(),
-            file_access: self.rehearsal.file_access(),
-        }
+            network_warnings: rehearsal.network_warnings(),
+            file_access: rehearsal.file_access(),
+        };
+        let paused = unfit.filter(|_| is_paused).map(|unfit| Paused {
+            lasting: self.lasting,
+            unfit,
+        });
+        (ended, paused)
     }
 }

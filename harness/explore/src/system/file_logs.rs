@@ -17,6 +17,13 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
+    pub(crate) fn of(load: &Load) -> Self {
+        Self {
+            kind: load.kind.clone(),
+            against: load.against.clone(),
+        }
+    }
+
     pub(crate) fn is_among(&self, kinds: &BTreeSet<Kind>) -> bool {
         kinds.contains(&self.kind) && (self.against.is_none() || kinds.contains(&self.against))
     }
@@ -33,10 +40,7 @@ pub(crate) struct FileLogs {
 impl FileLogs {
     /// Returns the log for a deployment that gets `load`.
     pub(crate) fn of(&self, load: &Load) -> FileLog {
-        let subject = (load.messages > 0).then(|| Subject {
-            kind: load.kind.clone(),
-            against: load.against.clone(),
-        });
+        let subject = (load.messages > 0).then(|| Subject::of(load));
         let mut begun = self.begun();
         let log = begun
             .entry(subject)

@@ -4,6 +4,7 @@ pub(crate) mod clock;
 pub(crate) mod deployment;
 pub(crate) mod file_logs;
 pub(crate) mod inject;
+pub(crate) mod on_demand;
 pub(crate) mod refusals;
 pub(crate) mod start_limit;
 pub(crate) mod timings;

@@ -1,10 +1,12 @@
 //! Where the time of an exploration has gone.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use rehearsal_core::ids::Incarnation;
 
 use crate::system::clock::now;
 
@@ -14,6 +16,7 @@ pub(crate) enum Part {
     Controls,
     FurtherControls,
     Start,
+    Reset,
     Fault,
     Settle,
     Watch,
@@ -29,6 +32,7 @@ impl Part {
             Self::Controls => "control runs",
             Self::FurtherControls => "further control runs",
             Self::Start => "start",
+            Self::Reset => "reset",
             Self::Fault => "workload and fault",
             Self::Settle => "restart and settle",
             Self::Watch => "watch for late work",
@@ -78,6 +82,7 @@ pub(crate) struct CpuMeter {
     part: Cell<Part>,
     /// The time of each thread that has been counted.
     counted: RefCell<BTreeMap<u32, Duration>>,
+    started: RefCell<BTreeSet<Incarnation>>,
 }
 
 impl CpuMeter {
@@ -86,6 +91,7 @@ impl CpuMeter {
             timings: timings.clone(),
             part: Cell::new(part),
             counted: RefCell::default(),
+            started: RefCell::default(),
         }
     }
 
@@ -107,7 +113,11 @@ impl CpuMeter {
         }
     }
 
-    pub(crate) fn add_starts(&self, count: usize) {
+    /// Counts the processes that have not been counted before.
+    pub(crate) fn add_starts(&self, processes: impl Iterator<Item = Incarnation>) {
+        let mut started = self.started.borrow_mut();
+        let new = processes.filter(|process| started.insert(process.clone()));
+        let count = new.count();
         self.timings.records().starts += count;
     }
 }
@@ -191,7 +201,13 @@ mod tests {
         };
         meter.switch(Part::Horizon, threads(&[(1, 1)]));
         meter.switch(Part::Stop, threads(&[(1, 3), (2, 1)]));
-        meter.add_starts(2);
+        let start = |start| Incarnation {
+            role: "worker".into(),
+            instance: 1,
+            start,
+        };
+        // The second test on a deployment has the same process.
+        meter.add_starts([1, 2, 2].map(start).into_iter());
         for part in [Part::Horizon, Part::Start, Part::Horizon, Part::Horizon] {
             timings.clone().add(part, Duration::from_secs(2));
             timings.explain_horizon("kill".to_owned(), "orders differs".to_owned());

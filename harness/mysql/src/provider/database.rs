@@ -177,6 +177,17 @@ impl Lease for Database {
         })
     }
 
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn reset(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.proxy_state.watcher.forget_rows().await;
+            Ok(())
+        })
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         Some(&*self.proxy_state.watcher)
     }
@@ -244,6 +255,10 @@ impl SqlDatabase for Database {
             self.loaded.get_or_init(|| loaded);
             Ok(())
         })
+    }
+
+    fn restore<'a>(&'a self, tables: &'a Tables) -> BoxFuture<'a, Result<(), LoadError>> {
+        Box::pin(super::rows::load(&self.pool, tables, Shift::default()))
     }
 
     fn catalog(&self) -> BoxFuture<'_, Result<Catalog, QueryFailure>> {

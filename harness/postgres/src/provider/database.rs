@@ -251,6 +251,19 @@ impl Lease for Database {
         })
     }
 
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn reset(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.watcher.forget_rows().await;
+            // A process may remember an ID, so no sequence is turned back.
+            let reset = self.state.reset_counters().await;
+            reset.map_err(|error| describe_error(&error))
+        })
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         Some(&*self.watcher)
     }
@@ -319,6 +332,10 @@ impl SqlDatabase for Database {
                 .await
                 .map_err(|error| LoadError::Failed(describe_error(&error)))
         })
+    }
+
+    fn restore<'a>(&'a self, tables: &'a Tables) -> BoxFuture<'a, Result<(), LoadError>> {
+        Box::pin(super::rows::restore(&self.pool, tables))
     }
 
     fn catalog(&self) -> BoxFuture<'_, Result<Catalog, QueryFailure>> {

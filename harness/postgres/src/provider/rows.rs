@@ -72,6 +72,21 @@ pub(super) async fn dump(pool: &PgPool) -> sqlx::Result<Tables> {
 }
 
 pub(super) async fn load(pool: &PgPool, tables: &Tables, shift: Shift) -> Result<(), LoadError> {
+    replace(pool, tables, shift, SEQUENCES_SQL).await
+}
+
+/// Like [`load`], for rows that this database had before. Its sequences are past their IDs.
+pub(super) async fn restore(pool: &PgPool, tables: &Tables) -> Result<(), LoadError> {
+    replace(pool, tables, Shift::default(), "").await
+}
+
+/// Replaces the rows of `tables`, and runs `then` in the same transaction.
+async fn replace(
+    pool: &PgPool,
+    tables: &Tables,
+    shift: Shift,
+    then: &str,
+) -> Result<(), LoadError> {
     let failed = |error| LoadError::Failed(describe_error(&error));
     let targets = targets(pool).await.map_err(failed)?;
     // As a replica, the session fires no triggers and checks no foreign keys, so any order will do.
@@ -83,7 +98,7 @@ pub(super) async fn load(pool: &PgPool, tables: &Tables, shift: Shift) -> Result
             script += &insert(table, target, shift);
         }
     }
-    pool.execute(AssertSqlSafe(script + SEQUENCES_SQL))
+    pool.execute(AssertSqlSafe(script + then))
         .await
         .map(drop)
         .map_err(failed)

@@ -108,6 +108,21 @@ pub trait Lease: Send + Sync {
         false
     }
 
+    /// Remembers the current state, so that [`Self::reset`] can return to it. The queues are empty.
+    ///
+    /// # Errors
+    /// By default, a lease serves only one test.
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Err("its protocol cannot be reset".to_owned()) })
+    }
+
+    /// Returns to the saved state while idle processes stay connected. The caller has
+    /// [restored](SqlDatabase::restore) the rows of a database, and afterward checks the [state](Self::state).
+    /// So a lease that cannot undo a change may leave it.
+    fn reset(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Removes the resources created for this lease, and nothing else. Returns an error message for
     /// each failure.
     fn release<'a>(&'a self, _dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
@@ -301,6 +316,9 @@ pub trait SqlDatabase: Send + Sync {
     /// changes since this call.
     fn load<'a>(&'a self, tables: &'a Tables, shift: Shift)
     -> BoxFuture<'a, Result<(), LoadError>>;
+
+    /// Replaces the rows of `tables` with those from an earlier [dump](Self::dump), while processes run.
+    fn restore<'a>(&'a self, tables: &'a Tables) -> BoxFuture<'a, Result<(), LoadError>>;
 
     /// Reads the views, triggers and other objects that can hide a table from a statement.
     fn catalog(&self) -> BoxFuture<'_, Result<Catalog, QueryFailure>>;

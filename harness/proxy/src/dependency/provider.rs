@@ -299,6 +299,10 @@ impl Provider for AddressOnly {
 }
 
 impl Lease for AddressOnly {
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
         vec![("url".to_owned(), format!("{}://{address}", self.scheme))]
     }

@@ -195,6 +195,14 @@ impl Lease for RedisService {
         })
     }
 
+    fn save_state(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.save_keys())
+    }
+
+    fn reset(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.reset().await.map_err(|error| error.to_string()) })
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         Some(self)
     }

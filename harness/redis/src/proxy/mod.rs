@@ -36,6 +36,7 @@ pub(crate) mod correlation;
 pub(crate) mod describe;
 pub(crate) mod elements;
 mod normalize;
+mod saved_keys;
 mod script;
 mod service;
 mod session;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use indexmap::IndexMap;
@@ -15,9 +15,9 @@ use rehearsal_proxy::dependency::{Account, Expiry};
 
 use super::client::{ClientError, ConnectionSettings, RedisClient};
 use super::confinement::{Confinement, account_rules, denied_commands};
-use super::state;
 use super::value::RespValue;
 use super::view::{OrphanAction, QueueView, Requeued, number};
+use super::{saved_keys, state};
 
 /// The Redis key that reserves a database on an external server for one rehearsal.
 const CLAIM_KEY: &[u8] = b"rehearsal:claimed-by";
@@ -39,6 +39,8 @@ pub(crate) struct RedisService {
     claimed: bool,
     /// The system's own login on an external server.
     account: Option<ConnectionSettings>,
+    /// See [`saved_keys::SAVE`].
+    saved: OnceLock<Vec<Bytes>>,
 }
 
 /// A failure to reserve a database on an external server.
@@ -69,6 +71,7 @@ impl RedisService {
             client: tokio::sync::Mutex::default(),
             claimed: false,
             account: None,
+            saved: OnceLock::new(),
         }
     }
 
@@ -185,6 +188,32 @@ impl RedisService {
         {
             self.query(&[b"ACL", b"DELUSER", user.as_bytes()]).await?;
         }
+        Ok(())
+    }
+
+    /// Remembers all keys for [`Self::reset`].
+    pub(crate) async fn save_keys(&self) -> Result<(), String> {
+        // The scripts use all databases.
+        if self.claimed {
+            return Err("other programs use its server".to_owned());
+        }
+        let reply = self
+            .query(&[b"EVAL", saved_keys::SAVE.as_bytes(), b"0"])
+            .await;
+        let reply = reply.map_err(|error| error.to_string())?;
+        self.saved.get_or_init(|| saved_keys::arguments(&reply));
+        Ok(())
+    }
+
+    /// Brings back the saved keys, and removes all others. Does nothing unless keys were saved.
+    pub(crate) async fn reset(&self) -> Result<(), ClientError> {
+        let Some(saved) = self.saved.get() else {
+            return Ok(());
+        };
+        let mut args: Vec<&[u8]> = vec![b"EVAL", saved_keys::RESTORE.as_bytes(), b"0"];
+        args.extend(saved.iter().map(|argument| &argument[..]));
+        self.query(&args).await?;
+        self.view.forget_elements();
         Ok(())
     }
 

@@ -147,7 +147,7 @@ impl Rehearsal {
             // newest entry.
             let last = live.last();
             let (entries, truncation) =
-                history::read_partial(live.path()).map_err(StepError::harness_error)?;
+                history::read_partial(&live.path()).map_err(StepError::harness_error)?;
             if let Some(truncation) = truncation
                 && entries.last().is_none_or(|entry| entry.seq < last)
             {

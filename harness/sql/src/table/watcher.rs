@@ -172,6 +172,11 @@ impl TableWatcher {
         !self.queues.is_empty()
     }
 
+    /// Forgets all rows, because the harness has removed them.
+    pub async fn forget_rows(&self) {
+        *self.state.lock().await = WatcherState::default();
+    }
+
     fn in_flight(&self) -> MutexGuard<'_, HashMap<CallId, Insertion>> {
         self.in_flight
             .lock()

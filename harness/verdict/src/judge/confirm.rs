@@ -1,6 +1,6 @@
 //! Decides which tests run again without shortcuts.
 //!
-//! A fast wait or a forked process can make a correct system fail, so damage is reported only after
+//! A fast wait, or a process that is forked or reused, can make a correct system fail, so damage is reported only after
 //! a careful run on fresh processes has shown the same. One such run serves all tests with that damage.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use crate::model::outcome::Outcome;
 pub enum Shortcut {
     #[default]
     None,
-    /// The processes were forked, but no wait was fast. A failure needs to be confirmed.
+    /// The processes were forked or reused, but no wait was fast. A failure needs to be confirmed.
     Forked,
     /// A wait was fast. A failure needs to be confirmed.
     Hurried,

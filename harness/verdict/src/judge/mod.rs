@@ -13,3 +13,4 @@ pub(crate) mod retry_traces;
 mod second_chance;
 pub mod standing;
 pub mod test;
+mod warm;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::duration::describe;
-use rehearsal_core::evidence::{AnsweredCall, Conflict, Moment, Reason};
+use rehearsal_core::evidence::{AnsweredCall, Conflict, Hit, Moment, Reason};
+use rehearsal_core::ids::Incarnation;
 use rehearsal_core::text::short_list;
 use rehearsal_manifest::Manifest;
 
@@ -19,6 +20,7 @@ use crate::judge::doomed::{Doomed, Writes, excuse_missing_terminal_state};
 use crate::judge::retry_traces::RetryTraces;
 use crate::judge::second_chance::{self, Schedule};
 use crate::judge::standing::{Allowances, Standing};
+use crate::judge::warm;
 use crate::model::error::JudgeError;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{Event, Flow, FlowCall};
@@ -601,6 +603,31 @@ impl<'a> Judge<'a> {
     pub fn only_holds_calls(&self) -> bool {
         self.test
             .is_some_and(|test| test.parts().all(|part| part.fault == FaultKind::Race))
+    }
+
+    /// Returns whether processes that have run another test have acted like fresh ones until their fault.
+    pub fn has_usual_start(&self, observed: &Observed, calls: &[AnsweredCall]) -> bool {
+        let Some(point) = self.test.and_then(|test| test.site.crash_point()) else {
+            return false;
+        };
+        let usual = warm::Usual {
+            calls: &self.workload.runs[0].calls,
+            flow: self.flow,
+            routine: self.workload.routine(),
+            generated: &self.behavior.baseline.generated_names,
+        };
+        let work = &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
+        let hit = observed.hits.first().and_then(Option::as_ref);
+        usual.is_followed_by(work, self.workload.load.messages, point, hit)
+    }
+
+    /// Returns the processes that must not run another test, after one that did not pass. `hits` has the
+    /// last hit of each fault.
+    pub fn unfit_processes(&self, hits: &[Hit], calls: &[AnsweredCall]) -> Vec<Incarnation> {
+        if self.only_holds_calls() {
+            return Vec::new();
+        }
+        warm::unfit(self.manifest(), hits, calls)
     }
 
     /// Returns whether a retry may be due. Only a failed call or a dead process leads to one.

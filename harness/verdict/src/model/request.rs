@@ -42,6 +42,9 @@ pub struct Request {
     /// Whether tests may start Python processes as copies of a snapshot.
     #[serde(skip)]
     pub fork: bool,
+    /// Whether a test may run on the processes of an earlier one.
+    #[serde(skip)]
+    pub reuse: bool,
     /// The maximum number of fault pairs to test. `None` disables pairs.
     pub pairs: Option<usize>,
     /// The ID of the only test to run.
@@ -88,6 +91,7 @@ impl Request {
             every: false,
             real_time: false,
             fork: true,
+            reuse: true,
             pairs: None,
             point: None,
             only: Vec::new(),

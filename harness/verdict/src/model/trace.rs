@@ -89,7 +89,7 @@ impl GeneratedNames {
     }
 
     /// Returns the form of `call` that is the same in every run.
-    fn resolve<'a>(&'a self, call: &'a NormalizedCall) -> &'a NormalizedCall {
+    pub(crate) fn resolve<'a>(&'a self, call: &'a NormalizedCall) -> &'a NormalizedCall {
         self.0
             .iter()
             .find(|pattern| pattern.covers(call))

@@ -286,8 +286,8 @@ fn is_library(flow: &Flow, call: &FlowCall) -> bool {
 
 /// Orders tests for breadth, so that a run that ends early has seen something of everything. Each job gets
 /// its likeliest test of each fault before any gets a second, and jobs that have changed come first. Each
-/// test comes with its index in `plan`.
-pub fn order(tests: &mut Vec<(usize, TestCase)>, plan: &TestPlan) {
+/// test comes with its index in `plan`. Returns the *rounds*, each of which has one test of each job and fault.
+pub fn rounds(mut tests: Vec<(usize, TestCase)>, plan: &TestPlan) -> Vec<Vec<(usize, TestCase)>> {
     tests.sort_by_cached_key(|(_, test)| {
         let flow = plan.flow_of(test);
         let target = flow.target(test);
@@ -299,14 +299,14 @@ pub fn order(tests: &mut Vec<(usize, TestCase)>, plan: &TestPlan) {
     let changed = &plan.coverage.reuse.changed;
     let mut turns: BTreeMap<(String, FaultKind), usize> = BTreeMap::new();
     let mut rounds: BTreeMap<(bool, usize), Vec<_>> = BTreeMap::new();
-    for (index, test) in tests.drain(..) {
+    for (index, test) in tests {
         let job = plan.flow_of(&test).job_at(&test);
         let turn = turns.entry((job, test.fault)).or_default();
         *turn += 1;
         let round = rounds.entry((!changed.contains(&test.kind), *turn));
         round.or_default().push((index, test));
     }
-    tests.extend(rounds.into_values().flatten());
+    rounds.into_values().collect()
 }
 
 #[cfg(test)]
@@ -478,9 +478,9 @@ mod tests {
     }
 
     fn ordered(plan: &TestPlan) -> Vec<usize> {
-        let mut tests = plan.tests.iter().cloned().enumerate().collect();
-        order(&mut tests, plan);
-        tests.iter().map(|(index, _)| *index).collect()
+        let tests = plan.tests.iter().cloned().enumerate().collect();
+        let ordered = rounds(tests, plan).into_iter().flatten();
+        ordered.map(|(index, _)| index).collect()
     }
 
     #[test]

@@ -73,7 +73,9 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
         .and_then(|race| hold(&example.sequence, race.held));
     for (at, event) in example.sequence.iter().enumerate() {
         let (Event::Call { by, .. } | Event::Fault { by, .. }) = event;
-        if seen.insert(by) && by.start > 1 {
+        // A reused process may have been restarted in an earlier test.
+        let is_earlier = |other: &&Incarnation| lane(other) == lane(by) && other.start < by.start;
+        if seen.insert(by) && seen.iter().any(is_earlier) {
             rows.push(note(EventKind::Note, lane(by), "restarts".to_owned()));
         }
         rows.push(match event {

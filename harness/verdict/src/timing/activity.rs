@@ -33,14 +33,37 @@ pub struct Calls {
     pub running: BTreeMap<Incarnation, ProcessCalls>,
     open: Vec<SurveyedCall>,
     most_starts: u32,
+    /// How often each instance had been restarted in earlier tests on the same deployment.
+    earlier_restarts: BTreeMap<(RoleName, u32), u32>,
 }
 
 impl Calls {
+    /// Returns the record for another test on the same deployment, which begins with the `running` processes.
+    /// Those that have run before keep their startup calls, and so do not count as starting.
+    #[must_use]
+    pub fn for_next_test(self, running: &[Incarnation]) -> Self {
+        let restarts =
+            |process: &Incarnation| ((process.role.clone(), process.instance), process.start - 1);
+        Self {
+            running: self.running,
+            earlier_restarts: running.iter().map(restarts).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns which start of its instance `process` is in this test.
+    fn start_of(&self, process: &Incarnation) -> u32 {
+        let earlier = self
+            .earlier_restarts
+            .get(&(process.role.clone(), process.instance));
+        process.start - earlier.unwrap_or(&0)
+    }
+
     /// Records which processes run at `now`, in a deployment that began at `started`.
     pub fn set_running(&mut self, running: &[Incarnation], started: Moment, now: Moment) {
         self.running.retain(|process, _| running.contains(process));
         for process in running {
-            self.most_starts = self.most_starts.max(process.start);
+            self.most_starts = self.most_starts.max(self.start_of(process));
             self.running.entry(process.clone()).or_insert_with(|| {
                 let mut own = ProcessCalls::new(if process.start == 1 { started } else { now });
                 // A process can make calls before its driver reports that it runs.
@@ -208,7 +231,8 @@ impl Activity<'_> {
 
     /// Returns whether none of the first processes is left, so that none can remember a message.
     pub fn are_all_restarted(&self) -> bool {
-        self.calls.running.keys().all(|process| process.start > 1)
+        let mut running = self.calls.running.keys();
+        running.all(|process| self.calls.start_of(process) > 1)
     }
 
     /// Returns whether `caller` has stopped retrying the call `failing`: it has exited, has settled
@@ -541,6 +565,17 @@ mod tests {
             calls.record_answered(call.clone());
         }
         calls
+    }
+
+    #[test]
+    fn restarts_in_earlier_tests_do_not_count() {
+        let earlier = calls(&[worker(1, 3)], &[by(worker(1, 3), call("SETUP", 10))]);
+        let mut calls = earlier.for_next_test(&[worker(1, 3)]);
+        calls.set_running(&[worker(1, 3)], at(0), at(100));
+        assert_eq!(calls.most_starts(), 1);
+        assert!(!ask(&calls, 100, |activity| activity.are_all_restarted()));
+        calls.set_running(&[worker(1, 4)], at(0), at(200));
+        assert_eq!(calls.most_starts(), 2);
     }
 
     /// Returns the calls of one worker that has started up and then made the calls in `later`.

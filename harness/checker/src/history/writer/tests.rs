@@ -111,7 +111,7 @@ fn writes_call_kind_once_and_restores_it() {
     }
     let text = fs::read_to_string(history.path()).unwrap();
     assert_eq!(text.matches("\"normalized\"").count(), 2, "{text}");
-    let read = crate::history::read(history.path()).unwrap();
+    let read = crate::history::read(&history.path()).unwrap();
     let call_fields = |entries: &[Entry]| -> Vec<(String, Vec<String>, Option<NormalizedCall>)> {
         let calls = entries.iter().filter_map(|entry| match &entry.event {
             Event::Called {
@@ -132,9 +132,26 @@ fn writes_call_kind_once_and_restores_it() {
     assert_eq!(call_fields(&read)[2].0, "SELECT $1");
     let orphan = text.replace("\"event\":\"kind\"", "\"event\":\"idle\"");
     fs::write(history.path(), orphan).unwrap();
-    let error = crate::history::read(history.path()).unwrap_err();
+    let error = crate::history::read(&history.path()).unwrap_err();
     assert!(
         matches!(error, crate::history::ReadHistoryError::Kind { .. }),
         "{error}"
+    );
+}
+
+#[test]
+fn a_finished_history_stays_as_it_is_when_another_begins() {
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let history = History::create(first.path()).unwrap();
+    history.finish();
+    let path = history.path();
+    let finished = fs::read_to_string(&path).unwrap();
+    history.append(Event::Idle);
+    assert_eq!(history.start_over(second.path()).unwrap().len(), 2);
+    assert_eq!(history.append(Event::Idle), 1);
+    assert_eq!(fs::read_to_string(path).unwrap(), finished);
+    assert_eq!(
+        fs::read_to_string(history.path()).unwrap().lines().count(),
+        1
     );
 }

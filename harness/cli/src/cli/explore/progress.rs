@@ -75,6 +75,12 @@ impl<'a> ProgressPrinter<'a> {
             Progress::FreshControls => {
                 "a control run failed, so all of them run again without forking\n".to_owned()
             }
+            Progress::NoReuse { kind, reason } => {
+                let tests = kind.map_or_else(String::new, |kind| format!(" of `{kind}`"));
+                printable(&format!(
+                    "the remaining tests{tests} get fresh processes, because {reason}\n"
+                ))
+            }
             Progress::Planned {
                 plan,
                 selected,

@@ -219,6 +219,7 @@ pub(super) fn build_request(
         point: arguments.point.clone(),
         only: Vec::new(),
         fork: !arguments.no_fork,
+        reuse: !arguments.no_reuse,
         inspect: arguments.inspect,
         measures_cpu: arguments.timings,
         keep: arguments.keep.keep,

@@ -188,6 +188,10 @@ impl DeliveryGate {
         self.state().order = order;
     }
 
+    pub(super) fn start_over(&self) {
+        *self.state() = GateState::default();
+    }
+
     pub(crate) fn withhold(&self, is_withholding: bool) {
         self.state().is_withholding = is_withholding;
     }

@@ -22,6 +22,7 @@ mod fault_effects;
 mod fault_log;
 mod fault_schedule;
 mod message_tracker;
+mod ongoing;
 mod outage_filter;
 mod outages;
 mod payloads;
@@ -37,13 +38,14 @@ mod survey;
 mod triggers;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use futures::future::BoxFuture;
-use rehearsal_checker::history::{Event, Handling, History};
+use rehearsal_checker::history::{Event, Handling, History, HistoryError};
 use rehearsal_clock::{Hold, Time};
-use rehearsal_core::call::{Extent, Side};
-use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
+use rehearsal_core::call::{Extent, Payload, Side};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, Incarnation, MessageName};
 use rehearsal_core::text::hex;
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, ProtocolResponse, QueueEffect};
@@ -146,6 +148,31 @@ impl Coordinator {
         self.0.shared.set_injector(injector);
     }
 
+    /// Begins another test on the same processes. Its history is in `directory`, and opens with `began`.
+    pub(crate) fn start_over(&self, directory: &Path, began: Event) -> Result<(), HistoryError> {
+        let history = self.history();
+        let open = self.0.shared.state().journal.open_calls(Clone::clone);
+        self.0.call_survey.start_over();
+        let earlier = history.start_over(directory)?;
+        self.0.shared.start_over();
+        self.0.deliveries.start_over();
+        self.reported().clear();
+        history.append(began);
+        for event in ongoing::ongoing(earlier, |call| open.contains(call)) {
+            match event {
+                Event::Called { .. } => history.append_call(event, Payload::default()),
+                _ => history.append(event),
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns whether `process` has a message that it has not deleted or released.
+    pub(crate) fn holds_message(&self, process: &Incarnation) -> bool {
+        let state = self.0.shared.state();
+        !state.journal.in_flight(Some(process)).is_empty()
+    }
+
     pub(crate) fn history(&self) -> &Arc<History> {
         self.0.shared.history()
     }
@@ -179,12 +206,12 @@ impl Coordinator {
 
     /// Remembers `text`, and returns whether this is its first report.
     fn is_new(&self, text: &str) -> bool {
-        let mut reported = self
-            .0
-            .reported
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        reported.insert(text.to_owned())
+        self.reported().insert(text.to_owned())
+    }
+
+    fn reported(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        let reported = self.0.reported.lock();
+        reported.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns whether `caller` is a process that is being killed or has exited.

@@ -167,6 +167,21 @@ impl Shared {
         }
     }
 
+    /// Forgets the messages and faults, and follows the history that has just started over. What is known
+    /// about the processes and their connections stays.
+    pub(super) fn start_over(&self) {
+        let manifest = || Arc::clone(&self.manifest);
+        let journal = Journal::new(manifest(), Arc::clone(&self.history));
+        let mut state = self.state();
+        state.correlator = Correlator::new(manifest(), journal.clone());
+        state.terminal_stages = TerminalStages::new(manifest(), journal.clone());
+        state.journal = journal;
+        state.faults = Faults::default();
+        state.interventions = Interventions::default();
+        state.work = WorkTracker::default();
+        state.activity.start_over();
+    }
+
     pub(super) fn payloads(&self) -> &Payloads {
         &self.payloads
     }

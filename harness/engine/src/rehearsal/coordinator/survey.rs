@@ -73,6 +73,16 @@ impl Survey {
         self.entries().get_or_insert_default().origins = Some(BTreeMap::new());
     }
 
+    /// Forgets all but the calls that are waiting for a reply.
+    pub(super) fn start_over(&self) {
+        let open = self.open().into_iter();
+        if let Some(entries) = self.entries().as_mut() {
+            entries.unanswered = open.map(|call| (call.id, call)).collect();
+            entries.answered.clear();
+            entries.hits.clear();
+        }
+    }
+
     /// See [`Examiner::needs_catalog`].
     pub(crate) fn needs_catalog(&self, database: &DependencyName) -> bool {
         self.examiner().needs_catalog(database)

@@ -296,6 +296,10 @@ impl Environment {
         Ok(())
     }
 
+    pub(super) fn has_containers(&self) -> bool {
+        self.has_containers
+    }
+
     /// Returns whether the user has asked to do without cached results.
     pub fn ignores_cache(&self) -> bool {
         self.no_cache

@@ -7,6 +7,7 @@
 
 mod protection;
 mod records;
+mod saved;
 mod scratch;
 mod sqlite;
 
@@ -27,6 +28,7 @@ pub use self::protection::FilesError;
 pub(super) use self::protection::Protection;
 use self::protection::Roots;
 use self::records::Difference;
+use self::saved::{SavedFiles, whole};
 use self::scratch::Scratch;
 use rehearsal_core::evidence::FileAccess;
 
@@ -49,6 +51,14 @@ pub(super) struct Files {
     unloaded: OnceLock<BTreeSet<String>>,
     /// The files that had been written or refused when the processes became ready.
     at_startup: OnceLock<BTreeSet<PathBuf>>,
+    saved: OnceLock<Saved>,
+}
+
+/// What [`Files::reset`] returns to.
+struct Saved {
+    own: SavedFiles,
+    view: SavedFiles,
+    written: BTreeSet<PathBuf>,
 }
 
 impl Files {
@@ -100,6 +110,7 @@ impl Files {
             loaded: OnceLock::new(),
             unloaded: OnceLock::new(),
             at_startup: OnceLock::new(),
+            saved: OnceLock::new(),
         })
     }
 
@@ -287,16 +298,48 @@ impl Files {
         self.scratch().into_iter().chain(self.temporary.as_deref())
     }
 
+    fn own_changes(&self) -> Vec<Change> {
+        let directories = self.own_directories();
+        directories.map(|path| whole(path.to_owned())).collect()
+    }
+
+    /// Remembers the current files for [`Self::reset`].
+    pub(super) fn save_state(&self) -> io::Result<()> {
+        let view = self.view();
+        let view = view.map(|view| SavedFiles::read(&view.tree(), view.changes()?));
+        let written = self.confinement.iter().flat_map(|files| files.written());
+        let saved = Saved {
+            own: SavedFiles::read(&Tree::new("/"), self.own_changes())?,
+            view: view.transpose()?.unwrap_or_default(),
+            written: written.collect(),
+        };
+        self.saved.get_or_init(|| saved);
+        Ok(())
+    }
+
+    /// Returns to the saved files, if there are any. The processes must not write meanwhile.
+    pub(super) fn reset(&self) -> io::Result<()> {
+        let Some(saved) = self.saved.get() else {
+            return Ok(());
+        };
+        saved
+            .own
+            .restore(&Tree::new("/"), None, self.own_changes())?;
+        if let Some((view, start)) = self.view().zip(self.protection.start()?) {
+            saved
+                .view
+                .restore(&view.tree(), Some(&start), view.changes()?)?;
+        }
+        if let Some(files) = &self.confinement {
+            files.reset_written(saved.written.clone());
+        }
+        Ok(())
+    }
+
     /// Returns the paths that may have changed, each with the tree in which to read it.
     fn changes(&self) -> io::Result<Vec<(Tree, Change)>> {
-        let whole = |path: &Path| Change {
-            path: path.to_owned(),
-            is_whole: true,
-        };
-        let mut changes: Vec<_> = self
-            .own_directories()
-            .map(|path| (Tree::new("/"), whole(path)))
-            .collect();
+        let own = self.own_changes().into_iter();
+        let mut changes: Vec<_> = own.map(|change| (Tree::new("/"), change)).collect();
         if let Some(view) = self.view() {
             changes.extend(
                 view.changes()?

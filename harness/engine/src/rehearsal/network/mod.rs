@@ -418,6 +418,15 @@ impl Redirects {
         }
     }
 
+    /// Lets a later [`Self::flush_file_log`] ask the same `processes` again.
+    pub(super) fn reopen_file_log(&self, processes: Vec<Pid>) {
+        if let Some(log) = &self.file_log {
+            for pid in processes.into_iter().flat_map(procfs::tree) {
+                log.await_more_reports(pid.as_raw());
+            }
+        }
+    }
+
     /// Contains a process, and gives it the preloaded library.
     pub(super) fn attach(
         &self,
@@ -491,8 +500,8 @@ impl Redirects {
         });
     }
 
-    /// Describes each call that was refused without the manifest asking for that. Call this once,
-    /// after all processes have exited.
+    /// Describes each call that was refused without the manifest asking for that. The list is complete
+    /// only after all processes have exited.
     pub(super) fn refusals(&self) -> Vec<String> {
         let manifest = &self.network.manifest;
         let observer = self.network.observer.as_ref();

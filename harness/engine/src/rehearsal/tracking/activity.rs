@@ -131,6 +131,20 @@ impl Activity {
         self.effects.insert(caller.clone(), seq);
     }
 
+    /// Dates all that it knows before the first entry of a new history.
+    pub(crate) fn start_over(&mut self) {
+        self.receives
+            .values_mut()
+            .for_each(|receive| receive.began = 0);
+        self.last_statements.values_mut().for_each(|seq| *seq = 0);
+        for tick in self.ticks.values_mut() {
+            tick.began = 0;
+            tick.previous = None;
+        }
+        self.effects.clear();
+        self.last_effect = 0;
+    }
+
     /// Forgets a process that has exited.
     pub(crate) fn forget(&mut self, incarnation: &Incarnation) {
         self.receives

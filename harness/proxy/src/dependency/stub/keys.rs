@@ -6,6 +6,7 @@ use std::collections::hash_map::Entry;
 use std::sync::{Mutex, PoisonError};
 
 use super::routes::{RouteOutcome, text_response};
+use super::store::copy;
 use crate::http::HttpRequest;
 
 /// The idempotency keys that a stub has seen. Each key maps to the first request that used it, and
@@ -14,6 +15,10 @@ use crate::http::HttpRequest;
 pub(super) struct IdempotencyKeys(Mutex<HashMap<String, (HttpRequest, RouteOutcome)>>);
 
 impl IdempotencyKeys {
+    pub(super) fn copy_from(&self, other: &Self) {
+        copy(&other.0, &self.0);
+    }
+
     /// Returns the outcome of a write request that uses `key`. The first request with this key
     /// performs the write. An identical request later gets the same response. A different request
     /// with this key is rejected.
@@ -69,6 +74,10 @@ pub(super) struct LatestWrites(Mutex<HashMap<Resource, (HttpRequest, Option<Stri
 type Resource = (String, Option<String>);
 
 impl LatestWrites {
+    pub(super) fn copy_from(&self, other: &Self) {
+        copy(&other.0, &self.0);
+    }
+
     /// Returns the outcome of a write request. The request is not another write if it repeats the
     /// latest write to its resource, for the same job.
     pub(super) fn deduplicate(&self, request: &HttpRequest, outcome: RouteOutcome) -> RouteOutcome {

@@ -110,6 +110,17 @@ impl Stub {
         self.service.routes.forget_keys(predicate)
     }
 
+    /// Remembers the stored content, the idempotency keys and each route's next reply.
+    pub fn save_state(&self) {
+        self.service.routes.save_state();
+    }
+
+    /// Returns to the saved state, and counts the writes from zero.
+    pub fn reset(&self) {
+        self.service.routes.reset();
+        self.service.log.forget_writes();
+    }
+
     /// Returns the source ports of all connections so far.
     pub fn client_ports(&self) -> BTreeSet<u16> {
         self.service.log.client_ports()

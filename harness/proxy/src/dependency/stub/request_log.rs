@@ -162,6 +162,12 @@ impl RequestLog {
         });
     }
 
+    pub(super) fn forget_writes(&self) {
+        let mut counts = self.counts();
+        counts.writes = 0;
+        counts.by_name.clear();
+    }
+
     pub(super) fn writes(&self) -> u64 {
         self.counts().writes
     }

@@ -1,7 +1,7 @@
 //! Matches requests to a stub's routes and computes their outcomes.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::url::{Captures, match_path};
 use rehearsal_manifest::protocol::http::{ReplyBody, Route, RouteReply};
@@ -126,6 +126,16 @@ pub(super) struct Routes {
     keys: IdempotencyKeys,
     latest_writes: LatestWrites,
     store: Store,
+    saved: OnceLock<Memory>,
+}
+
+/// A copy of all that the routes remember about earlier requests.
+#[derive(Default)]
+struct Memory {
+    request_counts: Vec<usize>,
+    keys: IdempotencyKeys,
+    latest_writes: LatestWrites,
+    store: Store,
 }
 
 impl Routes {
@@ -149,7 +159,34 @@ impl Routes {
             keys: IdempotencyKeys::default(),
             latest_writes: LatestWrites::default(),
             store: Store::default(),
+            saved: OnceLock::new(),
         }
+    }
+
+    pub(super) fn save_state(&self) {
+        let counts = self.declared.iter();
+        let counts = counts.map(|route| route.request_count.load(Ordering::Relaxed));
+        let saved = Memory {
+            request_counts: counts.collect(),
+            ..Memory::default()
+        };
+        saved.keys.copy_from(&self.keys);
+        saved.latest_writes.copy_from(&self.latest_writes);
+        saved.store.copy_from(&self.store);
+        self.saved.get_or_init(|| saved);
+    }
+
+    /// Forgets the requests since [`Self::save_state`].
+    pub(super) fn reset(&self) {
+        let Some(saved) = self.saved.get() else {
+            return;
+        };
+        for (route, count) in self.declared.iter().zip(&saved.request_counts) {
+            route.request_count.store(*count, Ordering::Relaxed);
+        }
+        self.keys.copy_from(&saved.keys);
+        self.latest_writes.copy_from(&saved.latest_writes);
+        self.store.copy_from(&saved.store);
     }
 
     pub(super) fn outcome(&self, request: &HttpRequest) -> RouteOutcome {

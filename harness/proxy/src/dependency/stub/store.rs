@@ -14,7 +14,17 @@ use super::contents::StubContent;
 #[derive(Default)]
 pub(super) struct Store(Mutex<BTreeMap<String, Option<StubContent>>>);
 
+/// Gives `to` the value of `from`.
+pub(super) fn copy<T: Clone>(from: &Mutex<T>, to: &Mutex<T>) {
+    let value = from.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    *to.lock().unwrap_or_else(PoisonError::into_inner) = value;
+}
+
 impl Store {
+    pub(super) fn copy_from(&self, other: &Self) {
+        copy(&other.0, &self.0);
+    }
+
     /// Returns the content stored under `key`. Returns `initial` if no request has written or
     /// deleted the key.
     pub(super) fn get(&self, key: &str, initial: Option<StubContent>) -> Option<StubContent> {

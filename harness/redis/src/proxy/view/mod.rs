@@ -111,6 +111,18 @@ impl QueueView {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Forgets all elements, because the harness has removed them.
+    pub(crate) fn forget_elements(&self) {
+        let mut state = self.state();
+        let mut empty = ViewState {
+            last_id: state.last_id,
+            pending_moves: std::mem::take(&mut state.pending_moves),
+            ..ViewState::default()
+        };
+        empty.undeclared.time = state.undeclared.time.clone();
+        *state = empty;
+    }
+
     /// Records the pushes and moves of a call that is about to be forwarded.
     pub(super) fn on_send(&self, caller: &Caller, call: CallId, request: &RedisRequest) {
         if self.queues.is_empty() {

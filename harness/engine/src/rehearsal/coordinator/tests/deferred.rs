@@ -79,7 +79,7 @@ async fn hit_is_correlated_on_acceptance() {
     assert_eq!(fixture.stage_hits(), [hit("tried", None)]);
     fixture.accept("M2");
     assert_eq!(fixture.stage_hits(), [hit("tried", Some("M2"))]);
-    let read = rehearsal_checker::history::read(fixture.coordinator.history().path());
+    let read = rehearsal_checker::history::read(&fixture.coordinator.history().path());
     // Reading fails because the fixture's history has no header entry.
     assert!(read.is_err());
     fixture.accept("M1");

@@ -10,7 +10,7 @@ use crate::rehearsal::ExpectedExit;
 /// Rebuilds the `Model` from the history file, and asserts that it equals the coordinator's own
 /// `Model`.
 fn replayed(fixture: &Fixture) -> Model {
-    let entries = rehearsal_checker::history::read(fixture.coordinator.history().path()).unwrap();
+    let entries = rehearsal_checker::history::read(&fixture.coordinator.history().path()).unwrap();
     let replayed = Model::replay(fixture.coordinator.manifest(), &entries);
     assert_eq!(
         replayed,

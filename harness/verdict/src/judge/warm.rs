@@ -1,0 +1,173 @@
+//! Guards the tests that run on *warm* processes, which have already run another test.
+//!
+//! Their stores are reset, but their memory is not. A set of seen IDs or an open circuit breaker could
+//! keep a job from doing what the test is about.
+
+use std::collections::HashMap;
+
+use rehearsal_core::evidence::{AnsweredCall, Hit};
+use rehearsal_core::ids::{Incarnation, RoleName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_manifest::Manifest;
+
+use crate::model::flow::Flow;
+use crate::model::point::CrashPoint;
+use crate::model::routine::Routine;
+use crate::model::trace::GeneratedNames;
+
+/// How often each role has made each call.
+type Effects<'a> = HashMap<(&'a RoleName, &'a NormalizedCall), u32>;
+
+/// What fresh processes do for one message.
+pub(super) struct Usual<'a> {
+    pub(super) calls: &'a [AnsweredCall],
+    pub(super) flow: &'a Flow,
+    pub(super) routine: &'a Routine,
+    pub(super) generated: &'a GeneratedNames,
+}
+
+impl<'a> Usual<'a> {
+    /// Counts the calls that change something. Reads and a library's declarations do not count, because many
+    /// belong only to a first use.
+    fn effects(&self, calls: impl Iterator<Item = &'a AnsweredCall>) -> Effects<'a> {
+        let is_effect = |answered: &&AnsweredCall| {
+            let is_write = answered.wrote && !self.flow.is_upkeep(&answered.call.normalized);
+            self.routine.is_work(answered)
+                && (is_write || answered.sent > 0 || answered.received > 0)
+        };
+        let mut effects = Effects::new();
+        for AnsweredCall { call, .. } in calls.filter(is_effect) {
+            let key = (
+                &call.incarnation.role,
+                self.generated.resolve(&call.normalized),
+            );
+            *effects.entry(key).or_default() += 1;
+        }
+        effects
+    }
+
+    /// Returns whether the `calls` for `messages` messages have had the usual effects, up to the `hit` of
+    /// the fault at `point`. Without a hit, all calls count.
+    pub(super) fn is_followed_by(
+        &self,
+        calls: &'a [AnsweredCall],
+        messages: u32,
+        point: &CrashPoint,
+        hit: Option<&Hit>,
+    ) -> bool {
+        let is_early = |answered: &&AnsweredCall| {
+            hit.is_none_or(|hit| answered.answered <= hit.at && answered.call.id != hit.call)
+        };
+        let made = self.effects(calls.iter().filter(is_early));
+        let allowed = self.effects(self.calls.iter());
+        // Other processes go on at their own speed, so only the one with the fault must have got this far.
+        let own = || {
+            let calls = self.calls.iter();
+            calls.filter(|answered| answered.call.incarnation.role == point.process)
+        };
+        let mut at_point = own().filter(|answered| point.call.covers(&answered.call.normalized));
+        let required = match (hit, at_point.nth(point.nth as usize - 1)) {
+            (None, _) => allowed.clone(),
+            (_, Some(target)) => {
+                self.effects(own().filter(|earlier| earlier.answered < target.call.began))
+            }
+            (_, None) => Effects::new(),
+        };
+        let count = |effects: &Effects<'a>, key| effects.get(key).copied().unwrap_or_default();
+        required
+            .iter()
+            .all(|(key, needed)| count(&made, key) >= *needed)
+            && made
+                .iter()
+                .all(|(key, times)| *times <= messages * count(&allowed, key))
+    }
+}
+
+/// Returns the processes that a failed call may have left broken. `hits` are those of the faults that
+/// fail calls, in a test that did not pass. Only a later job shows that a worker has recovered.
+pub(super) fn unfit(manifest: &Manifest, hits: &[Hit], calls: &[AnsweredCall]) -> Vec<Incarnation> {
+    let has_worked_again = |hit: &&Hit| {
+        let is_server = manifest
+            .processes
+            .get(&hit.incarnation.role)
+            .is_some_and(|process| process.listens && process.consumes.is_empty());
+        let mut later = calls.iter().filter(|answered| {
+            answered.call.incarnation == hit.incarnation && answered.answered > hit.at
+        });
+        later.any(|answered| answered.received > 0 || is_server && answered.is_durable)
+    };
+    let unproven = hits.iter().filter(|hit| !has_worked_again(hit));
+    unproven.map(|hit| hit.incarnation.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rehearsal_core::ids::FaultId;
+
+    use super::*;
+    use crate::for_tests::{call, flow, manifest, receive, routine, test, worker};
+    use crate::model::fault_kind::FaultKind;
+
+    /// Returns these calls, 10 ms apart. All but `select` are writes.
+    fn calls(names: &str) -> Vec<AnsweredCall> {
+        let numbered = names.split(", ").zip((2000..).step_by(10));
+        let to_call = |(name, millis): (&str, u64)| AnsweredCall {
+            wrote: !name.starts_with("select"),
+            is_durable: !name.starts_with("select"),
+            ..call(name, millis)
+        };
+        numbered.map(to_call).collect()
+    }
+
+    fn hit(answered: &AnsweredCall) -> Hit {
+        Hit {
+            fault: FaultId(1),
+            incarnation: answered.call.incarnation.clone(),
+            call: answered.call.id,
+            values: [0; 2],
+            at: answered.answered,
+        }
+    }
+
+    /// Compares a test that injects a fault at `POST /mail` with a job that sends it third.
+    fn is_usual(made: &str) -> bool {
+        const JOB: &str = "select from a, update a, POST /mail, update b";
+        let made = calls(made);
+        let test = test(FaultKind::Rejected, "POST /mail");
+        let point = test.site.crash_point().unwrap();
+        let target = made
+            .iter()
+            .find(|answered| point.call.covers(&answered.call.normalized));
+        let usual = Usual {
+            calls: &calls(JOB),
+            flow: &flow(JOB),
+            routine: &routine(),
+            generated: &GeneratedNames::default(),
+        };
+        usual.is_followed_by(&made, 1, point, target.map(hit).as_ref())
+    }
+
+    #[test]
+    fn only_effects_before_the_fault_must_be_the_usual_ones() {
+        for (made, expected) in [
+            ("select from a, update a, POST /mail", true),
+            ("update a, POST /mail, update c", true),
+            ("select from c, update a, POST /mail", true),
+            ("select from a, POST /mail", false),
+            ("update a, update a, POST /mail", false),
+            ("update a, update c, POST /mail", false),
+            ("update a, update b", false),
+        ] {
+            assert_eq!(is_usual(made), expected, "{made}");
+        }
+    }
+
+    #[test]
+    fn a_worker_is_unfit_until_it_takes_another_job() {
+        let mut made = calls("POST /mail, update a");
+        let hits = [hit(&made[0])];
+        assert_eq!(unfit(&manifest(""), &hits, &made), [worker(1, 1)]);
+        made.push(receive(3000));
+        assert_eq!(unfit(&manifest(""), &hits, &made), []);
+    }
+}
