@@ -90,7 +90,7 @@ impl NormalizedCall {
             .all(|command| command.starts_with("PUBLISH"))
     }
 
-    /// Returns whether the call only sets up or checks a connection, or loads a script or a type. A pool
+    /// Returns whether the call only sets up, checks or clears a connection, or loads a script or a type. A pool
     /// makes such calls at any time, on behalf of no job.
     pub fn is_preparation(&self) -> bool {
         let starts_with =
@@ -98,7 +98,8 @@ impl NormalizedCall {
         match &self.signature {
             // pgx and JDBC check a connection with an empty statement.
             Signature::Statements(sql) => sql.split("; ").all(|statement| {
-                starts_with(statement, &["", "set", "show"]) || is_type_lookup(statement)
+                starts_with(statement, &["", "deallocate", "set", "show"])
+                    || is_type_lookup(statement)
             }),
             Signature::Commands(commands) => commands.iter().all(|command| {
                 starts_with(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_engine::rehearsal::{Housekeeping, Stride};
-use rehearsal_verdict::behavior::sweepers::{is_housekeeping, may_sweep};
+use rehearsal_verdict::behavior::sweepers::{housekeeping_among, may_sweep};
 use rehearsal_verdict::behavior::workload::Workload;
 use rehearsal_verdict::model::flow::Flow;
 use rehearsal_verdict::recording::control::Variant;
@@ -47,8 +47,9 @@ pub(crate) async fn rule_out(context: &Context, workload: &Workload, flow: &Flow
 
 /// Returns the library's own calls among those that a system has made without any work.
 pub(crate) fn housekeeping(idle: &[AnsweredCall], flow: &Flow) -> Housekeeping {
+    let is_housekeeping = housekeeping_among(idle, flow);
     idle.iter()
-        .filter(|answered| is_housekeeping(answered, flow))
+        .filter(|answered| is_housekeeping(answered))
         .map(|answered| (Arc::clone(&answered.call.normalized), answered.kind))
         .collect()
 }

@@ -9,7 +9,10 @@
 //! | That of a test, which is confirmed anyway | The minutes after the work of the first controls |
 //! | That of a confirmation | One more control run, which gets to the horizon in careful steps |
 
+use std::collections::BTreeSet;
+
 use rehearsal_core::evidence::{AnsweredCall, Moment};
+use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_manifest::Manifest;
 
 use crate::model::flow::Flow;
@@ -18,9 +21,10 @@ use crate::timing::horizon::LATE;
 /// Returns whether a wait that `began` without pending work has a call that a leap could miss.
 pub fn may_sweep(calls: &[AnsweredCall], began: Moment, flow: &Flow) -> bool {
     // A fast wait steps through the first minutes too.
+    let is_housekeeping = housekeeping_among(calls, flow);
     calls
         .iter()
-        .any(|answered| answered.answered > began + LATE && !is_housekeeping(answered, flow))
+        .any(|answered| answered.answered > began + LATE && !is_housekeeping(answered))
 }
 
 /// Returns whether the manifest declares a periodic task, or the `idle` calls show one that is not a
@@ -28,17 +32,53 @@ pub fn may_sweep(calls: &[AnsweredCall], began: Moment, flow: &Flow) -> bool {
 pub fn is_suspected(manifest: &Manifest, idle: &[AnsweredCall], flow: &Flow) -> bool {
     let mut processes = manifest.processes.values();
     processes.any(|process| process.every.is_some())
-        || idle.iter().any(|answered| !is_housekeeping(answered, flow))
+        || !idle.iter().all(housekeeping_among(idle, flow))
 }
 
-pub fn is_housekeeping(answered: &AnsweredCall, flow: &Flow) -> bool {
-    answered.sent + answered.received == 0 && flow.is_upkeep(&answered.call.normalized)
+/// Returns a test for whether one of `calls` is a library's own, and moves no message.
+pub fn housekeeping_among<'a>(
+    calls: &'a [AnsweredCall],
+    flow: &'a Flow,
+) -> impl Fn(&AnsweredCall) -> bool + 'a {
+    let moves_nothing = |answered: &AnsweredCall| answered.sent + answered.received == 0;
+    let distinct: BTreeSet<&NormalizedCall> = calls
+        .iter()
+        .filter(|answered| moves_nothing(answered))
+        .map(|answered| &*answered.call.normalized)
+        .collect();
+    // No preset can name the key of Sidekiq's heartbeat, but it is written together with one that it names.
+    let own = distinct
+        .iter()
+        .filter(|call| flow.is_plain_library_call(call));
+    let own_keys: BTreeSet<_> = own.flat_map(|call| keys(call)).collect();
+    let has_own_keys = |call: &NormalizedCall| {
+        let keys = keys(call);
+        !keys.is_empty() && keys.iter().all(|key| own_keys.contains(key))
+    };
+    let known: BTreeSet<&NormalizedCall> = distinct
+        .iter()
+        .copied()
+        .filter(|call| flow.is_upkeep(call) || flow.is_library_poll(call) || has_own_keys(call))
+        .collect();
+    move |answered| moves_nothing(answered) && known.contains(&*answered.call.normalized)
+}
+
+/// Returns the Redis keys of `call`, each with the name of its dependency.
+fn keys(call: &NormalizedCall) -> Vec<(&str, &str)> {
+    let Signature::Commands(commands) = &call.signature else {
+        return Vec::new();
+    };
+    let keys = commands
+        .iter()
+        .flat_map(|command| command.split(' ').skip(1));
+    keys.map(|key| (call.dependency.as_str(), key)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::for_tests::{call, flow, manifest};
+    use crate::model::flow::{CallKind, UsedLibrary};
 
     #[test]
     fn only_a_late_call_can_be_a_sweeper_that_a_leap_misses() {
@@ -50,6 +90,22 @@ mod tests {
         };
         assert!(are_ruled_out(LATE / 2));
         assert!(!are_ruled_out(LATE * 2));
+    }
+
+    #[test]
+    fn a_library_also_owns_its_polls_and_the_keys_of_its_heartbeat() {
+        let mut flow = flow("GET mail");
+        flow.calls[0].kind = CallKind::Receive;
+        flow.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: flow.calls[0].call.dependency.clone(),
+            windows: Vec::new(),
+            bookkeeping: vec!["workers".to_owned()],
+        });
+        let names = ["GET mail", "SET workers {}", "GET {}", "GET orders"];
+        let calls = names.map(|name| call(name, 0));
+        let found = calls.each_ref().map(housekeeping_among(&calls, &flow));
+        assert_eq!(found, [true, true, true, false]);
     }
 
     #[test]

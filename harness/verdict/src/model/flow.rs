@@ -532,7 +532,20 @@ impl Flow {
     /// Returns whether `call` is certainly a worker library's, because it uses that library's keys,
     /// tables or functions.
     pub(crate) fn is_library_call(&self, call: &FlowCall) -> bool {
-        self.uses_library(&call.call) && !is_script(&call.call)
+        self.is_plain_library_call(&call.call)
+    }
+
+    /// Returns whether `call` is a library's own for certain, which a script never is.
+    pub(crate) fn is_plain_library_call(&self, call: &NormalizedCall) -> bool {
+        self.uses_library(call) && !is_script(call)
+    }
+
+    /// Returns whether `call` is the one with which a library receives its jobs.
+    pub(crate) fn is_library_poll(&self, call: &NormalizedCall) -> bool {
+        let mut libraries = self.libraries.iter();
+        let mut calls = self.calls.iter();
+        libraries.any(|library| library.dependency == call.dependency)
+            && calls.any(|own| own.kind.is_delivery() && own.call == *call)
     }
 
     /// Like [`Self::is_library_call`], but also true for a script, which may be the application's.
