@@ -174,7 +174,7 @@ impl Tester {
                 .find(|round| !round.is_empty() && !is_over);
             let waiting = round.iter().flat_map(|round| round.iter());
             let needs: Vec<_> = waiting.map(|waiting| waiting.need.as_ref()).collect();
-            let (position, ticket) = pool.admit(&needs, slots.get())?;
+            let (position, ticket) = pool.admit(&needs, slots.get().min(cores))?;
             let Waiting { index, test, .. } = round?.remove(position);
             Some((index, Task::Test(Box::new(test.clone()), ticket)))
         });
