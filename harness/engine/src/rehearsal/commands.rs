@@ -163,9 +163,13 @@ impl Commands {
         self.coordinator
             .processes()
             .record_started(incarnation, child.pid().as_raw());
-        let outcome = match tokio::time::timeout(timeout, child.exited()).await {
-            Ok(outcome) => outcome,
-            Err(_) => child.kill().await,
+        let exited = tokio::select! {
+            exited = tokio::time::timeout(timeout, child.exited()) => exited.ok(),
+            () = self.dependencies.redirects.wait_for_stuck_command() => None,
+        };
+        let outcome = match exited {
+            Some(outcome) => outcome,
+            None => child.kill().await,
         };
         // Requests can still arrive from the socket buffers. None may be forwarded once the exit is
         // in the history.

@@ -907,6 +907,11 @@ impl Rehearsal {
         self.processes.save_classes().await;
     }
 
+    /// Waits until the system has tried to reach a server that the manifest lacks. Never returns if it does not.
+    pub async fn wait_for_unknown_server(&self) {
+        self.dependencies.redirects.wait_for_unknown_server().await;
+    }
+
     /// Waits until the processes use almost no CPU time, but at most for `limit`. Until the manifest
     /// says which queue a worker consumes, nothing else shows that it has started or finished.
     pub async fn wait_until_quiet(&self, limit: Duration) {

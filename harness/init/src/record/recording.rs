@@ -1,17 +1,19 @@
 //! Runs the system repeatedly and extends the manifest until nothing is missing. Each repetition is
 //! a *round*, and consists of two rehearsals without faults.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::ids::MessageName;
+use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{
     Environment, IdleError, Plan, RecordedCall, Rehearsal, RehearsalError, RehearsalInfo, Sighting,
     Submission, read_sightings,
@@ -19,6 +21,7 @@ use rehearsal_engine::rehearsal::{
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
 use rehearsal_run::{Interrupt, Scheduler, Slot};
+use tokio::sync::watch;
 
 use super::late_work::LateWork;
 use super::observed::ObservedRun;
@@ -41,6 +44,8 @@ const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 /// A process gets this long to listen on a port that the submit command has called in vain.
 const MAX_LISTEN_DELAY: Duration = Duration::from_mins(1);
+/// How often a round that is still running says what it is waiting for.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
 const WRITE_A_PRESET: &str = "write a preset (docs/reference/presets.md#write-your-own-preset)";
 const EMPTY_REPLIES: &str = "the new routes reply with `{}`; if a job reads a reply, give its route \
@@ -564,7 +569,8 @@ fn round_info(recording: &RunInfo, round: u32) -> RunInfo {
     }
 }
 
-/// Runs two rehearsals without faults. Returns `None` if they are interrupted.
+/// Runs two rehearsals without faults. Returns `None` if they are interrupted. If they take long, `on_wait`
+/// gets a line that says what they are waiting for.
 ///
 /// # Errors
 /// If the system cannot be started.
@@ -573,15 +579,34 @@ pub fn record_round(
     run: &RunInfo,
     round: Round<'_>,
     interrupt: &Interrupt,
+    on_wait: impl Fn(&str),
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
     let tries_stages = round.tries_stages;
+    let processes = environment.manifest().processes.keys();
+    let names = short_list(processes.map(|role| format!("`{role}`")));
+    let (phase, awaited) = watch::channel(format!("the start of {names}"));
     let jobs = [0, 1].map(|number| {
         let environment = Arc::clone(environment);
         let run = run.clone();
-        move |slot: &Slot| slot.block_on(record_run(&environment, &run, number, tries_stages))
+        let phase = phase.clone();
+        move |slot: &Slot| {
+            slot.block_on(record_run(&environment, &run, number, tries_stages, &phase))
+        }
     });
+    let reported = Cell::new(Instant::now());
+    let on_tick = || {
+        if reported.get().elapsed() >= PROGRESS_INTERVAL {
+            reported.set(Instant::now());
+            let logs = run.directory.display();
+            on_wait(&format!(
+                "still waiting for {}; the logs are in {logs}",
+                *awaited.borrow()
+            ));
+        }
+        interrupt.is_raised()
+    };
     let scheduler = Scheduler::new(NonZeroUsize::MIN.saturating_add(1), 0);
-    let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
+    let results = scheduler.run(jobs.into_iter().enumerate(), on_tick);
     let results = results.collect::<BTreeMap<_, _>>().into_values();
     let runs = results.map(|run| run.flatten().map_err(RehearsalError::Thread)?);
     let runs = runs.collect::<Result<Vec<_>, _>>()?;
@@ -589,11 +614,13 @@ pub fn record_round(
 }
 
 /// Runs one rehearsal of a round, and returns its calls and its problems. `number` is 0 or 1.
+/// `phase` gets what the rehearsal is waiting for.
 async fn record_run(
     environment: &Arc<Environment>,
     run: &RunInfo,
     number: usize,
     tries_stages: bool,
+    phase: &watch::Sender<String>,
 ) -> Result<ObservedRun, RehearsalError> {
     let manifest = environment.manifest();
     let messages = if manifest.messages.can_be_submitted() {
@@ -627,6 +654,7 @@ async fn record_run(
         && manifest.background.is_empty();
     let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
     if is_unknown {
+        phase.send_replace("the workers to stop using the CPU, or to poll a queue".to_owned());
         startup::wait_for_workers(&rehearsal).await;
     }
     let last_call_before_work = rehearsal
@@ -635,7 +663,7 @@ async fn record_run(
         .map(|answered| answered.call.id)
         .max();
     let mut late_work = LateWork::new(&rehearsal, tries_stages).await;
-    let problem = submit_and_wait(&mut rehearsal, &messages, limit, &mut late_work).await;
+    let problem = submit_and_wait(&mut rehearsal, &messages, limit, &mut late_work, phase).await;
     match &problem {
         Ok(None) => rehearsal.conclude(Conclusion::Passed, Vec::new()),
         Ok(Some(problem)) => rehearsal.conclude(Conclusion::Failed, vec![problem.to_string()]),
@@ -703,19 +731,25 @@ async fn submit_and_wait(
     messages: &[MessageName],
     limit: Duration,
     late_work: &mut LateWork,
+    phase: &watch::Sender<String>,
 ) -> Result<Option<Problem>, RehearsalError> {
     let earlier = rehearsal.answered_calls(0).len();
     for message in messages {
+        phase.send_replace(format!("the system to accept the message {message}"));
         if let Submission::Rejected { reason, .. } = rehearsal.client().submit(message).await? {
             // Otherwise the port of a process that is slow to listen would get a stub.
             rehearsal.wait_for_called_ports(MAX_LISTEN_DELAY).await;
             return Ok(Some(Problem::Rejected(message.clone(), reason)));
         }
     }
+    phase.send_replace("the system to finish its work".to_owned());
     if !messages.is_empty() && !limit.is_zero() {
         wait_for_a_worker(rehearsal, earlier).await;
     }
-    rehearsal.wait_until_quiet(limit).await;
+    tokio::select! {
+        () = rehearsal.wait_until_quiet(limit) => {}
+        () = rehearsal.wait_for_unknown_server() => {}
+    }
     let error = rehearsal.snapshot().await?.err();
     let is_waiting = matches!(error, Some(IdleError::NotIdle(_)));
     // A periodic job may be running when the skipping ends, so this is also asked before it.

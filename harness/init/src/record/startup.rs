@@ -28,6 +28,8 @@ pub(super) async fn wait_for_workers(rehearsal: &Rehearsal) {
     tokio::select! {
         () = rehearsal.wait_until_quiet(limit) => {}
         () = all_poll => {}
+        // A client that keeps trying to connect never looks quiet either.
+        () = rehearsal.wait_for_unknown_server() => {}
     }
 }
 

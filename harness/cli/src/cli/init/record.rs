@@ -1,5 +1,6 @@
 //! Runs a system without faults, and adds the entries that its manifest lacks.
 
+use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -147,7 +148,10 @@ fn run_round(
 ) -> Result<Vec<ObservedRun>, CommandError> {
     let suite = application.suite_from_manifest(manifest.clone());
     let runs = with_environment(&Arc::new(suite), run, console, |environment, console| {
-        record_round(environment, run, round, &console.interrupt)
+        let interrupt = console.interrupt.clone();
+        let console = RefCell::new(console);
+        let on_wait = |line: &str| console.borrow_mut().print(&format!("{line}\n"));
+        record_round(environment, run, round, &interrupt, on_wait)
             .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
     })?;
     let interrupted = || CommandError::interrupted("interrupted");

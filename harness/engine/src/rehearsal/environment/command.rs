@@ -5,10 +5,20 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use rehearsal_core::duration::describe;
+use rehearsal_core::redact::printable;
 use rehearsal_manifest::{Command, Manifest};
 use rehearsal_process::{Child, Logs, ProcessSpec, StartError, Variables, override_variable};
+use rehearsal_proxy::dependency::ProgressFn;
 
 use super::EnvironmentError;
+
+/// How often a command that is still running is reported.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
+/// The number of lines that the error of a failed command shows.
+const MAX_OUTPUT_LINES: usize = 20;
+/// A stack trace of Rails or Spring can have this many lines.
+const MAX_TRACE_LINES: usize = 400;
 
 pub(super) fn display_command(command: &Command) -> String {
     command
@@ -98,10 +108,12 @@ impl Invocation {
         Ok((invocation, spec))
     }
 
-    /// Waits for the command to exit.
+    /// Waits for the command to exit, and tells `report` if that takes long. Kills it if `is_stuck` completes.
     pub(super) async fn wait(
         self,
         started: Result<Child, StartError>,
+        is_stuck: impl Future<Output = ()>,
+        report: &ProgressFn,
     ) -> Result<(), EnvironmentError> {
         let Self {
             section,
@@ -121,7 +133,36 @@ impl Invocation {
                 });
             }
         };
-        let Ok(outcome) = tokio::time::timeout(timeout, child.exited()).await else {
+        let progress = async {
+            let mut waited = Duration::ZERO;
+            loop {
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+                waited += PROGRESS_INTERVAL;
+                let last = child.logs().last_lines(1).pop();
+                let last = last.map_or("it has printed nothing".to_owned(), |line| {
+                    format!("its last line is: {}", printable(line.trim()))
+                });
+                let waited = describe(waited);
+                report(&format!(
+                    "still waiting for `{command}` after {waited}; {last}"
+                ));
+            }
+        };
+        let exited = tokio::select! {
+            exited = tokio::time::timeout(timeout, child.exited()) => Some(exited),
+            () = is_stuck => None,
+            () = progress => None,
+        };
+        let Some(exited) = exited else {
+            child.kill().await;
+            return Err(EnvironmentError::CommandStopped {
+                section,
+                manifest,
+                command,
+                log,
+            });
+        };
+        let Ok(outcome) = exited else {
             child.kill().await;
             return Err(EnvironmentError::CommandTimedOut {
                 section,
@@ -134,7 +175,7 @@ impl Invocation {
         if outcome.is_success() {
             return Ok(());
         }
-        let output = child.logs().last_lines(20).join("\n");
+        let output = excerpt(&child.logs().last_lines(MAX_TRACE_LINES));
         Err(EnvironmentError::CommandFailed {
             section,
             manifest,
@@ -143,5 +184,44 @@ impl Invocation {
             output,
             log,
         })
+    }
+}
+
+/// Returns the end of a command's output. Node.js, Ruby and Java print an error before its stack trace, so
+/// only the first frames of a trace are kept.
+fn excerpt(lines: &[String]) -> String {
+    const MAX_FRAMES: usize = 3;
+    let is_frame = |line: &str| {
+        let text = line.trim_start();
+        text.len() < line.len() && text.starts_with("at ")
+            || text.contains(":in `")
+            || text.contains(":in '")
+    };
+    let mut kept = Vec::new();
+    let mut frames = 0;
+    for line in lines {
+        frames = if is_frame(line) { frames + 1 } else { 0 };
+        if frames <= MAX_FRAMES {
+            kept.push(line.as_str());
+        } else if frames == MAX_FRAMES + 1 {
+            kept.push("    …");
+        }
+    }
+    kept[kept.len().saturating_sub(MAX_OUTPUT_LINES)..].join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_stack_trace_does_not_hide_its_error() {
+        for frame in ["    at run (app.js:1:2)", "/gems/rake.rb:12:in `run'"] {
+            let mut lines = vec!["Error: APP_SECRET is missing".to_owned()];
+            lines.extend(vec![frame.to_owned(); 50]);
+            lines.push("exit".to_owned());
+            let expected = format!("{}\n{frame}\n{frame}\n{frame}\n    …\nexit", lines[0]);
+            assert_eq!(excerpt(&lines), expected);
+        }
     }
 }

@@ -45,6 +45,14 @@ pub enum EnvironmentError {
         output: String,
         log: String,
     },
+    /// A `prepare` command kept running after it was refused an address.
+    #[error("the `{section}` command `{command}` in {manifest} was stopped; see {log}")]
+    CommandStopped {
+        section: &'static str,
+        manifest: String,
+        command: String,
+        log: String,
+    },
     /// A `build` or `prepare` command timed out.
     #[error(
         "the `{section}` command `{command}` in {manifest} timed out after {timeout:?}; see \

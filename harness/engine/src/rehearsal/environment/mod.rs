@@ -283,7 +283,7 @@ impl Environment {
         // `has_objects` means that the commands left data outside the databases. The result is then
         // not cached, because the restored rows could refer to objects that no longer exist.
         let has_objects = self
-            .preparation()
+            .preparation(report)
             .run(None, &redirects, "prepare.log")
             .await?;
         self.servers.save_prepared().await?;
@@ -410,13 +410,14 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    fn preparation(&self) -> Preparation<'_> {
+    fn preparation<'a>(&'a self, report: &'a ProgressFn) -> Preparation<'a> {
         Preparation {
             manifest: &self.manifest,
             servers: &self.servers,
             network: &self.network,
             driver: &*self.driver,
             rehearsals: &self.rehearsals,
+            report,
         }
     }
 
@@ -547,8 +548,10 @@ impl Environment {
                 let has_stacks = false;
                 let files = Arc::new(Files::for_prepare(&self.protection, Layers::Unprepared)?);
                 let redirects = Redirects::new(&self.network, &files, has_stacks)?;
+                // This is part of a rehearsal, which has its own progress.
+                let silent: ProgressFn = Arc::new(|_| {});
                 let prepared = self
-                    .preparation()
+                    .preparation(&silent)
                     .run(Some(&*template), &redirects, &log)
                     .await;
                 files.discard().map_err(FilesError::Create)?;
@@ -659,7 +662,10 @@ async fn build(
         let log = logs.join("build.log");
         let (invocation, spec) =
             Invocation::new(manifest, "build", command, &values, variables, log)?;
-        invocation.wait(Child::start(spec, registry).await).await?;
+        let started = Child::start(spec, registry).await;
+        invocation
+            .wait(started, std::future::pending(), report)
+            .await?;
     }
     Ok(())
 }

@@ -13,8 +13,8 @@ use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::{Command, Manifest, Provide};
 use rehearsal_process::{Child, Driver};
-use rehearsal_proxy::dependency::DatabaseTemplate;
 use rehearsal_proxy::dependency::stub::{ContentSource, Stub, StubContent, StubRoute};
+use rehearsal_proxy::dependency::{DatabaseTemplate, ProgressFn};
 use rehearsal_proxy::intercept::{Passthrough, Proxy, ProxyContext};
 use rehearsal_proxy::smtp::stub_routes;
 
@@ -37,6 +37,7 @@ pub(super) struct Preparation<'a> {
     pub(super) driver: &'a dyn Driver,
     /// The number of the latest rehearsal.
     pub(super) rehearsals: &'a AtomicU32,
+    pub(super) report: &'a ProgressFn,
 }
 
 /// What was set up for the commands.
@@ -258,17 +259,14 @@ impl Preparation<'_> {
             values: &provided.values,
         };
         redirects.attach(&member, &mut spec, &mut settings)?;
+        let wait =
+            |started| invocation.wait(started, redirects.wait_for_stuck_command(), self.report);
         if is_isolated {
             return match self.driver.placement().await {
-                Ok(placement) => {
-                    invocation
-                        .wait(placement.start(spec, &settings).await)
-                        .await
-                }
-                Err(error) => invocation.wait(Err(error)).await,
+                Ok(placement) => wait(placement.start(spec, &settings).await).await,
+                Err(error) => wait(Err(error)).await,
             };
         }
-        let started = Child::start(spec, &context.registry).await;
-        invocation.wait(started).await
+        wait(Child::start(spec, &context.registry).await).await
     }
 }

@@ -42,6 +42,8 @@ use super::start_cache::StartCache;
 /// How long a process may go on after it has used an undeclared address. It may use more of them,
 /// or exit with a message of its own.
 const OBSTACLE_WAIT: Duration = Duration::from_secs(2);
+/// The same for a command, which may well finish without that address, as it does without its telemetry.
+const COMMAND_OBSTACLE_WAIT: Duration = Duration::from_secs(8);
 /// A process that is stopped, or that is stuck in a loop, never sends its deferred reports.
 const FLUSH_WAIT: Duration = Duration::from_secs(3);
 const FLUSH_POLL: Duration = Duration::from_millis(2);
@@ -538,27 +540,42 @@ impl Redirects {
     /// There are two obstacles. Either `role` should listen but has bound a port that the harness
     /// does not know, or any process has connected to an undeclared address.
     pub(super) async fn wait_for_obstacle(&self, role: &RoleName) {
-        let observer = self.network.observer.as_ref();
         let process = &self.network.manifest.processes[role];
-        let is_obstacle = |sighting: &Sighting| match sighting {
+        self.wait_for_sighting(|sighting| match sighting {
             Sighting::Bind { role: owner, .. } => owner == role.as_str() && lacks_port(process),
-            // A connection to `localhost` with HTTP or an unknown protocol is not an obstacle. It
-            // may be meant for another process, which has not started to listen yet.
-            Sighting::Connect {
-                address, protocol, ..
-            } => {
-                !address.starts_with("localhost:")
-                    || protocol.as_ref().is_some_and(|protocol| protocol != "http")
-            }
-            Sighting::MissingQueue { .. } => false,
-        };
+            other => other.is_unknown_server(),
+        })
+        .await;
+        tokio::time::sleep(OBSTACLE_WAIT).await;
+    }
+
+    /// Waits until anything has connected to an undeclared server, and has had a moment to go on.
+    pub(super) async fn wait_for_unknown_server(&self) {
+        self.wait_for_sighting(Sighting::is_unknown_server).await;
+        tokio::time::sleep(OBSTACLE_WAIT).await;
+    }
+
+    /// Waits until a command has had enough time after it has connected to an undeclared server. Some clients
+    /// try again forever.
+    pub(super) async fn wait_for_stuck_command(&self) {
+        let processes = &self.network.manifest.processes;
+        let is_command = |role: &str| !processes.contains_key(&RoleName::new(role));
+        self.wait_for_sighting(|sighting| {
+            matches!(sighting, Sighting::Connect { role, .. } if is_command(role))
+                && sighting.is_unknown_server()
+        })
+        .await;
+        tokio::time::sleep(COMMAND_OBSTACLE_WAIT).await;
+    }
+
+    async fn wait_for_sighting(&self, selects: impl Fn(&Sighting) -> bool) {
+        let observer = self.network.observer.as_ref();
         while !sightings::collect(&self.scope.reports(), observer)
             .iter()
-            .any(is_obstacle)
+            .any(&selects)
         {
             tokio::time::sleep(OBSTACLE_WAIT / 4).await;
         }
-        tokio::time::sleep(OBSTACLE_WAIT).await;
     }
 
     /// Returns whether a command has sent HTTP to a local port for which no process has asked yet.

@@ -44,6 +44,21 @@ pub enum Sighting {
     MissingQueue { dependency: String, name: String },
 }
 
+impl Sighting {
+    /// Returns whether the manifest lacks a server. A connection to `localhost` with HTTP or an unknown
+    /// protocol may be meant for another process, which has not started to listen yet.
+    pub(super) fn is_unknown_server(&self) -> bool {
+        let Self::Connect {
+            address, protocol, ..
+        } = self
+        else {
+            return false;
+        };
+        !address.starts_with("localhost:")
+            || protocol.as_ref().is_some_and(|protocol| protocol != "http")
+    }
+}
+
 /// Returns what the processes of the run in `directory` did while it was observing.
 pub fn read_sightings(directory: &Path) -> BTreeSet<Sighting> {
     let text = fs::read_to_string(directory.join(FILE)).unwrap_or_default();
