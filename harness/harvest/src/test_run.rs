@@ -2,7 +2,7 @@
 //!
 //! The suite is not part of the system under test, so it keeps its variables, its terminal and its network.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitStatus;
@@ -107,6 +107,7 @@ fn settings(manifest: &Manifest) -> Option<Value> {
             "broker": name.as_str(),
             "protocol": dependency.protocol.key(),
             "queues": library.queues,
+            "aliases": BTreeMap::from_iter(library.queues.iter().map(|queue| (queue, library.alias(queue)))),
             "database": database.map(|database| database.protocol.key()),
             "project": Path::new(".").join(&manifest.root).canonicalize().ok(),
             "has_scratch": manifest.uses_scratch,

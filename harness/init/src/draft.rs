@@ -337,7 +337,7 @@ impl Dependency {
         let key = queue.split(['+', '@']).next().unwrap_or(queue);
         match self.protocol {
             "sqs" => key.to_owned(),
-            _ => key.replace(|c| !is_name_character(c), "-"),
+            _ => rehearsal_manifest::presets::queue_entry(key).0,
         }
     }
 
@@ -352,11 +352,11 @@ impl Dependency {
             ("redis", _, Some((key, other))) => {
                 format!("{{ list: {}, processing: {} }}", quoted(key), quoted(other))
             }
-            ("redis", ..) if is_renamed || self.uses.is_none() => {
+            ("redis", ..) if self.uses.is_none() => {
                 format!("{{ list: {} }}", quoted(queue))
             }
             ("kafka", ..) => kafka_queue(&self.queue_name(queue), queue),
-            ("amqp", ..) if is_renamed => format!("{{ name: {} }}", quoted(queue)),
+            ("amqp" | "redis", ..) if is_renamed => format!("{{ name: {} }}", quoted(queue)),
             _ => "{}".to_owned(),
         }
     }

@@ -21,7 +21,7 @@ def declared(queue):
 def message(queue, body, hashes=None):
     if SETTINGS["protocol"] == "sqs":
         body = base64.b64encode(body.encode()).decode()
-    return {"queue": f"{SETTINGS['broker']}/{queue}", "body": body, "hashes": hashes or {}}
+    return {"queue": f"{SETTINGS['broker']}/{SETTINGS['aliases'][queue]}", "body": body, "hashes": hashes or {}}
 
 
 def observe_celery(on_job):

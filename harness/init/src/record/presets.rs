@@ -2,23 +2,34 @@
 
 use std::collections::BTreeSet;
 
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::normalized::Signature;
 use rehearsal_manifest::presets::{self, Library};
+use rehearsal_manifest::protocol::redis::REDIS;
 use rehearsal_manifest::{Editor, Manifest, NewValue};
 
+use super::names::yaml_string;
 use super::observed::ObservedRun;
 use super::packages::Packages;
 use super::queues;
 use crate::library;
 
-/// Adds `uses` to each dependency that has no queues yet. Returns a description of each addition.
+/// Adds `uses` to each dependency that has no queues yet, and completes the presets that a command has
+/// suggested. Returns a description of each addition.
 pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
     let mut added = Vec::new();
-    let dependencies = manifest.dependencies.iter();
-    for (name, dependency) in
-        dependencies.filter(|(_, dependency)| dependency.config.queues().is_empty())
-    {
+    for (name, dependency) in &manifest.dependencies {
         let calls = runs.iter().flat_map(|run| run.calls_to(name));
         let calls: Vec<_> = calls.map(|call| &call.normalized.signature).collect();
+        if let Some(declared) = dependency.library()
+            && dependency.protocol == REDIS
+            && editor.has(&["dependencies", name.as_str(), "uses"])
+        {
+            added.extend(complete(editor, name, declared, &calls));
+        }
+        if !dependency.config.queues().is_empty() {
+            continue;
+        }
         let library = presets::recognize(dependency.protocol, &calls).or_else(|| {
             let queues = queues::undeclared(runs, name).cloned().collect();
             from_commands(manifest, dependency.protocol.key(), queues)
@@ -35,6 +46,7 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
             continue;
         }
         added.push(format!("dependencies.{name}.uses: {uses}"));
+        added.extend(add_prefix(editor, name, &library));
         if !library.is_default() || editor.has(&[path[0], path[1], "queues"]) {
             added.extend(library.queues.iter().filter_map(|queue| {
                 let (key, value) = queues::entry(dependency.protocol, queue);
@@ -43,6 +55,44 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         }
     }
     added
+}
+
+/// Adds the prefix and the queues that `calls` show, but that the `declared` library lacks.
+fn complete(
+    editor: &mut Editor,
+    name: &DependencyName,
+    declared: &Library,
+    calls: &[&Signature],
+) -> Vec<String> {
+    let seen = presets::recognize(REDIS, calls)
+        .filter(|seen| seen.preset.name == declared.preset.name && !declared.matches(calls));
+    let mut added = Vec::from_iter(
+        seen.as_ref()
+            .and_then(|seen| add_prefix(editor, name, seen)),
+    );
+    let mut used = seen.as_ref().unwrap_or(declared).queues_in(calls);
+    let is_new = |queue: &String| !declared.queues.contains(queue);
+    if !used.iter().any(is_new) {
+        return added;
+    }
+    // The first entry replaces the default queue, which then needs one of its own.
+    if editor.has(&["dependencies", name.as_str(), "queues"]) {
+        used.retain(is_new);
+    }
+    added.extend(used.iter().filter_map(|queue| {
+        let (key, value) = presets::queue_entry(queue);
+        queues::insert(editor, name, &key, &value)
+    }));
+    added
+}
+
+fn add_prefix(editor: &mut Editor, name: &DependencyName, library: &Library) -> Option<String> {
+    let prefix = yaml_string(library.prefix.as_ref()?);
+    let value = NewValue::Line(prefix.clone());
+    let inserted = editor.insert(&["dependencies", name.as_str()], "prefix", &value, &[]);
+    inserted
+        .ok()
+        .map(|()| format!("dependencies.{name}.prefix: {prefix}"))
 }
 
 /// Returns the library that a process starts, if it can use these `queues` of a broker. The calls to

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::normalized::Signature;
+use rehearsal_manifest::presets;
 use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::protocol::amqp::AMQP;
 use rehearsal_manifest::protocol::kafka::KafkaConfig;
-use rehearsal_manifest::protocol::redis::RedisConfig;
+use rehearsal_manifest::protocol::redis::{REDIS, RedisConfig};
 use rehearsal_manifest::{Editor, Manifest, NewValue};
 use rehearsal_redis::proxy::{Command, RedisRequest};
 
@@ -55,12 +57,13 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
     added
 }
 
-/// Returns the key and the value that declare `queue`. A name on `RabbitMQ` may not be a valid key.
+/// Returns the key and the value that declare `queue`. Its name may not be a valid key.
 pub(super) fn entry(protocol: &'static dyn Protocol, queue: &str) -> (String, String) {
     match manifest_name(queue) {
         key if protocol == AMQP && key != queue => {
             (key, format!("{{ name: {} }}", yaml_string(queue)))
         }
+        _ if protocol == REDIS => presets::queue_entry(queue),
         _ => (queue.to_owned(), "{}".to_owned()),
     }
 }
@@ -135,6 +138,64 @@ pub(super) fn describe_unknown(manifest: &Manifest, runs: &[ObservedRun]) -> Opt
              and compares the library's own records; its first call for a message goes to `{}`",
             recorded.call.dependency
         ))
+    })
+}
+
+/// Describes the declared queues that no call has named. Their names are probably wrong.
+pub(super) fn describe_unused(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
+    let mut unused = Vec::new();
+    for (name, dependency) in &manifest.dependencies {
+        let calls = || runs.iter().flat_map(|run| run.calls_to(name));
+        let config = &dependency.config;
+        let is_used = |queue: &str| {
+            match config.get::<RedisConfig>() {
+            Some(redis) => {
+                let key = redis.queues[queue].key();
+                let requests = calls().filter_map(|call| call.call.request.get::<RedisRequest>());
+                let mut commands = requests.flat_map(|request| &request.commands);
+                commands.any(|command| command.keys().iter().any(|used| **used == *key.as_bytes()))
+            }
+            None => calls().any(|call| {
+                matches!(&call.normalized.signature, Signature::Action { queue: Some(used), .. } if used == queue)
+            }),
+        }
+        };
+        // A table shows in no call's name, and neither does a Kafka group.
+        if dependency.protocol.is_database() || config.get::<KafkaConfig>().is_some() {
+            continue;
+        }
+        // A preset adds queues, such as one for retries, that a run without faults does not need.
+        let queues: Vec<&str> = match dependency.library() {
+            Some(library) => library
+                .queues
+                .iter()
+                .map(|queue| library.alias(queue))
+                .collect(),
+            None => config.queues().into_iter().map(String::as_str).collect(),
+        };
+        // Dramatiq's script gets the name of a queue, and builds its keys.
+        let is_in_script = |queue: &str| {
+            let requests = calls().filter_map(|call| call.call.request.get::<RedisRequest>());
+            let mut scripts = requests
+                .flat_map(|request| &request.commands)
+                .filter(|command| command.name.starts_with("EVAL"));
+            scripts.any(|script| {
+                script
+                    .arguments
+                    .iter()
+                    .any(|word| **word == *queue.as_bytes())
+            })
+        };
+        let queues = queues.into_iter().filter(|queue| {
+            !config.is_dead_letter(queue) && !is_used(queue) && !is_in_script(queue)
+        });
+        unused.extend(queues.map(|queue| format!("`{name}/{queue}`")));
+    }
+    (!unused.is_empty()).then(|| {
+        format!(
+            "no process has used {}; if that is not expected, correct the name under `queues`",
+            unused.join(", ")
+        )
     })
 }
 

@@ -81,6 +81,8 @@ pub struct Recording {
     repeats_offer: bool,
     /// Says which queue is missing from the manifest, and why.
     missing_queue: Option<String>,
+    /// Says which declared queues have seen no traffic.
+    unused_queues: Option<String>,
 }
 
 /// The attempt to declare a table as a queue. Its conditions are inferred, so they may be wrong.
@@ -147,6 +149,7 @@ impl Recording {
             has_new_routes: false,
             repeats_offer: false,
             missing_queue: None,
+            unused_queues: None,
         }
     }
 
@@ -227,6 +230,7 @@ impl Recording {
                 if let Some(advice) = queues::describe_unknown_keys(&manifest, &runs) {
                     self.missing_queue = Some(format!("{advice}, or {WRITE_A_PRESET}"));
                 }
+                self.unused_queues = queues::describe_unused(&manifest, &runs);
                 return Ok((manifest, runs));
             }
         }
@@ -344,7 +348,8 @@ impl Recording {
             .unsupported
             .iter()
             .chain(&self.shared_ports)
-            .chain(&self.missing_queue);
+            .chain(&self.missing_queue)
+            .chain(&self.unused_queues);
         network
             .map(String::as_str)
             .chain(self.has_new_routes.then_some(EMPTY_REPLIES))

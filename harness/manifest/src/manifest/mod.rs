@@ -527,8 +527,12 @@ impl Manifest {
         // queue, and the calls use only undeclared ones.
         if library.matches(calls) {
             let used = library.queues_in(calls);
-            let is_declared = |queue: &String| declared.config.queues().contains(&queue);
-            let entries: Vec<String> = used.iter().map(|queue| format!("{queue}: {{}}")).collect();
+            let is_declared = |queue: &String| library.queues.contains(queue);
+            let entry = |queue: &String| {
+                let (key, value) = presets::queue_entry(queue);
+                format!("{key}: {value}")
+            };
+            let entries: Vec<String> = used.iter().map(entry).collect();
             return (!used.is_empty() && !used.iter().any(is_declared) && library.is_default())
                 .then(|| {
                     format!(
@@ -539,7 +543,13 @@ impl Manifest {
                 });
         }
         let fix = match presets::recognize(declared.protocol, calls) {
-            Some(other) => format!("they match `uses: {}`", other.preset.name),
+            Some(other) => {
+                let prefix = other
+                    .prefix
+                    .map(|prefix| format!(" with `prefix: {prefix:?}`"));
+                let prefix = prefix.unwrap_or_default();
+                format!("they match `uses: {}`{prefix}", other.preset.name)
+            }
             None => "if the system uses another library, replace `uses` with `queues`".to_owned(),
         };
         Some(format!(

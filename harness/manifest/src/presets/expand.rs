@@ -115,9 +115,24 @@ fn expand_dependency(
         return Ok(found);
     };
     let mut library = library_of(&uses, span)?;
+    if library.transport.default_prefix.is_some() {
+        library.prefix = take_text(dependency, "prefix");
+    }
     let main = main_queues(&library, dependency, plain);
     if !main.is_empty() {
-        library.queues = main;
+        library.queues.clear();
+    }
+    for alias in main {
+        let queues = dependency.child_mut("queues");
+        let queue = queues.and_then(|queues| queues.child_mut(&alias));
+        let name = queue.and_then(|queue| match protocol {
+            "redis" => take_text(queue, "name"),
+            // RabbitMQ needs that key too.
+            "amqp" => Some(queue.child("name")?.text()?.to_owned()),
+            _ => None,
+        });
+        library.queues.push(name.clone().unwrap_or(alias.clone()));
+        library.aliases.extend(name.map(|name| (name, alias)));
     }
     if library.queues.len() > 1 && library.has_one_queue() {
         let kind = ManifestErrorKind::PresetQueues { preset: uses };
@@ -191,6 +206,15 @@ fn remove_overridden_kind(keys: &mut Map<String, Json>, written: Option<&Node>) 
     if KINDS.iter().any(is_other) {
         keys.clear();
     }
+}
+
+/// Removes `key` from a mapping if its value is text, and returns that.
+fn take_text(node: &mut Node, key: &str) -> Option<String> {
+    let text = node.child(key)?.text()?.to_owned();
+    if let Value::Table(entries) = &mut node.value {
+        entries.retain(|(name, _)| name.text() != Some(key));
+    }
+    Some(text)
 }
 
 fn uses(node: &Node) -> Option<(String, Span)> {

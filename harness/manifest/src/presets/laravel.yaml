@@ -1,15 +1,15 @@
-# With Redis, set `REDIS_PREFIX` to an empty string, so that the keys have these names.
 library: Laravel
 commands: ["queue:work", "queue:listen", artisan horizon]
 queue_arguments: [--queue]
 default_queue: default
 redis:
+  default_prefix: ""
   job_name: &name '"displayName\\?":\\?"([^"]*\w)'
   queues:
-    "{queue}": { list: "queues:{queue}", processing: "queues:{queue}:reserved" }
-    "{queue}-delayed": { sorted_set: "queues:{queue}:delayed" }
-  bookkeeping: ["queues:{queue}:notify"]
-  signs: ["queues:"]
+    "{queue}": { list: "{prefix}queues:{queue}", processing: "{prefix}queues:{queue}:reserved" }
+    "{queue}-delayed": { sorted_set: "{prefix}queues:{queue}:delayed" }
+  bookkeeping: ["{prefix}queues:{queue}:notify"]
+  signs: [" {prefix}queues:"]
   recovery: 90s
 postgres:
   job_name: *name

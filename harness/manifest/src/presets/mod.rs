@@ -23,6 +23,8 @@ use crate::suggestion::nearest;
 
 /// Stands for the name of one of the library's queues.
 const QUEUE: &str = "{queue}";
+/// Stands for the start of all of the library's Redis keys.
+const PREFIX: &str = "{prefix}";
 /// A bookkeeping entry must start with this many literal characters, so that it cannot cover the
 /// application's own state.
 const MIN_LITERAL_LEN: usize = 3;
@@ -106,6 +108,8 @@ pub struct Preset {
 #[serde(deny_unknown_fields)]
 struct Transport {
     default_queue: Option<String>,
+    /// The value of [`PREFIX`], if the library lets an application choose another.
+    default_prefix: Option<String>,
     /// The manifest's queues for one of the library's queues. [`QUEUE`] is the main one.
     queues: IndexMap<String, Map<String, Value>>,
     #[serde(default)]
@@ -231,6 +235,10 @@ pub struct Library {
     transport: Transport,
     /// The library's names of the queues.
     pub queues: Vec<String>,
+    /// The manifest's name of each queue for which it differs from the library's.
+    aliases: BTreeMap<String, String>,
+    /// The start of its Redis keys, if that is not the default.
+    pub prefix: Option<String>,
 }
 
 /// Returns the presets that `uses` accepts by name.
@@ -238,20 +246,43 @@ pub fn built_in() -> &'static [Preset] {
     &BUILT_IN
 }
 
-/// Returns the built-in library that made these calls to a dependency, with the queues that the
-/// calls show.
+/// Returns the built-in library that made these calls to a dependency, with the queues and the prefix that
+/// the calls show.
 pub fn recognize(protocol: &dyn Protocol, calls: &[&Signature]) -> Option<Library> {
     let texts: BTreeSet<String> = calls.iter().map(ToString::to_string).collect();
     let libraries = built_in().iter();
     let libraries = libraries.filter_map(|preset| preset.library_for(protocol.key()));
+    let renamed = libraries.clone().flat_map(|library| {
+        let prefixes = library.prefixes_in(calls).into_iter();
+        prefixes.map(move |prefix| Library {
+            prefix: Some(prefix),
+            ..library.clone()
+        })
+    });
     let mut library = libraries
-        .into_iter()
+        .chain(renamed)
         .find(|library| library.has_sign_in(&texts))?;
     let queues = library.queues_in(calls);
     if !queues.is_empty() {
         library.queues = queues;
     }
     Some(library)
+}
+
+/// Returns the key and the YAML value that declare a library's `queue`, whose name may not be a valid key.
+pub fn queue_entry(queue: &str) -> (String, String) {
+    let words = queue.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c));
+    let mut key = words
+        .filter(|word| !word.is_empty())
+        .collect::<Vec<_>>()
+        .join("-");
+    if !key.starts_with(char::is_alphabetic) {
+        key.insert_str(0, "queue-");
+    }
+    if key == queue {
+        return (key, "{}".to_owned());
+    }
+    (key, format!("{{ name: {} }}", Value::from(queue)))
 }
 
 /// The text of each preset file, by the path that the manifest has for it.
@@ -302,8 +333,10 @@ impl Preset {
             if !transport.queues.contains_key(QUEUE) {
                 return Err(format!("`{protocol}.queues` has no entry `\"{QUEUE}\"`"));
             }
+            let prefix = transport.default_prefix.as_deref().unwrap_or(PREFIX);
             let is_broad = |entry: &&String| {
                 entry
+                    .replace(PREFIX, prefix)
                     .find(['*', '{'])
                     .is_some_and(|at| at < MIN_LITERAL_LEN)
             };
@@ -342,16 +375,32 @@ impl Preset {
             preset: self.clone(),
             transport: transport.clone(),
             queues: vec![queue.unwrap_or(&self.default_queue).clone()],
+            aliases: BTreeMap::new(),
+            prefix: None,
         })
     }
 }
 
 impl Library {
+    /// Returns the manifest's name of the library's `queue`.
+    pub fn alias<'q>(&'q self, queue: &'q str) -> &'q str {
+        self.aliases.get(queue).map_or(queue, String::as_str)
+    }
+
+    fn with_prefix(&self, text: &str) -> String {
+        let prefix = self
+            .prefix
+            .as_ref()
+            .or(self.transport.default_prefix.as_ref());
+        text.replace(PREFIX, prefix.map_or(PREFIX, String::as_str))
+    }
+
     /// Returns the tables, columns or Redis keys in which the library keeps its own records.
     pub fn bookkeeping(&self) -> BTreeSet<String> {
         let entries = self.transport.bookkeeping.iter();
         let for_each_queue = |entry: &String| -> Vec<String> {
             let queues = self.queues.iter();
+            let entry = self.with_prefix(entry);
             queues.map(|queue| entry.replace(QUEUE, queue)).collect()
         };
         entries.flat_map(for_each_queue).collect()
@@ -402,8 +451,28 @@ impl Library {
     }
 
     fn has_sign_in(&self, calls: &BTreeSet<String>) -> bool {
-        let mut signs = self.transport.signs.iter();
-        signs.any(|sign| calls.iter().any(|call| call.contains(sign)))
+        let signs = self.transport.signs.iter();
+        let mut signs = signs.map(|sign| self.with_prefix(sign));
+        signs.any(|sign| calls.iter().any(|call| call.contains(&sign)))
+    }
+
+    /// Returns the form of a queue's Redis key, such as `{prefix}:{queue}:wait`.
+    fn key_template(&self) -> &str {
+        let main = &self.transport.queues[QUEUE];
+        let key = ["list", "stream", "sorted_set"].map(|kind| main.get(kind)?.as_str());
+        key.into_iter().flatten().next().unwrap_or(QUEUE)
+    }
+
+    /// Returns each prefix with which a key in `calls` would be that of a queue.
+    fn prefixes_in(&self, calls: &[&Signature]) -> BTreeSet<String> {
+        let form = self.key_template().strip_prefix(PREFIX);
+        let Some((separator, suffix)) = form.and_then(|form| form.split_once(QUEUE)) else {
+            return BTreeSet::new();
+        };
+        let keys = queue_keys(calls).into_iter();
+        let prefixes = keys.filter_map(|(key, _)| key.strip_suffix(suffix)?.rsplit_once(separator));
+        let prefixes = prefixes.filter(|(prefix, _)| is_literal(prefix));
+        prefixes.map(|(prefix, _)| prefix.to_owned()).collect()
     }
 
     /// Returns the names of the library's queues that these calls use.
@@ -411,51 +480,43 @@ impl Library {
     /// The preset gives the form of a queue's Redis key, such as `queue:{queue}`. With that form,
     /// `BRPOP queue:mail` yields `mail`. For AMQP, the names come from `basic.consume`.
     pub fn queues_in(&self, calls: &[&Signature]) -> Vec<String> {
-        const QUEUE_COMMANDS: [&str; 6] = ["POP", "MOVE", "PUSH", "XREAD", "ZRANGE", "EVAL"];
-        let main = &self.transport.queues[QUEUE];
-        let key = ["list", "stream", "sorted_set"].map(|kind| main.get(kind)?.as_str());
-        let key = key.into_iter().flatten().next().unwrap_or(QUEUE);
-        let (prefix, suffix) = key.split_once(QUEUE).unwrap_or((key, ""));
-        let mut keys: Vec<&str> = Vec::new();
-        for call in calls {
-            match call {
-                Signature::Commands(commands) => {
-                    for mut words in commands.iter().map(|command| command.split(' ')) {
-                        let name = words.next().unwrap_or_default();
-                        // Without a prefix, any list would pass for a queue, so require a consumer.
-                        let commands = match prefix {
-                            "" => &["BRPOP", "BLPOP", "XREADGROUP"][..],
-                            _ => &QUEUE_COMMANDS,
-                        };
-                        if commands.iter().any(|part| name.contains(part)) {
-                            keys.extend(words);
-                        }
-                    }
-                }
-                Signature::Action { action, queue } if action == "basic.consume" => {
-                    keys.extend(queue.as_deref());
-                }
-                _ => {}
+        let template = self.with_prefix(self.key_template());
+        let (prefix, suffix) = template.split_once(QUEUE).unwrap_or((&template, ""));
+        let names = queue_keys(calls).into_iter().filter_map(|(key, role)| {
+            let name = key.strip_prefix(prefix)?.strip_suffix(suffix)?;
+            let is_word = |c: char| c.is_ascii_alphanumeric() || "-_{}".contains(c);
+            let needed = if prefix.is_empty() {
+                // Any list would pass for a queue.
+                KeyRole::Awaited
+            } else if suffix.is_empty() && !name.chars().all(is_word) {
+                // The library's other keys, such as `queues:mail:notify`, have that form too.
+                KeyRole::Consumed
+            } else {
+                KeyRole::Used
+            };
+            // A library also listens on RabbitMQ queues of its own, such as `celery@host.pidbox`.
+            let is_temporary = role == KeyRole::Subscribed && !name.chars().all(is_word);
+            (role >= needed && is_literal(name) && !is_temporary).then_some(name)
+        });
+        let names: BTreeSet<&str> = names.collect();
+        // Leave out what the preset derives from another name that was found.
+        let mut derived = BTreeSet::new();
+        for name in &names {
+            for ((is_added, alias), keys) in self.templates(name) {
+                derived.extend(is_added.then_some(alias));
+                let values = keys.into_values().flat_map(|value| match value {
+                    Value::Array(values) => values,
+                    value => vec![value],
+                });
+                let inner = values.filter_map(|value| {
+                    let key = value.as_str()?.strip_prefix(prefix)?.strip_suffix(suffix)?;
+                    (key != *name && !prefix.is_empty()).then(|| key.to_owned())
+                });
+                derived.extend(inner);
             }
         }
-        let names = keys.into_iter();
-        let names = names.filter_map(|key| key.strip_prefix(prefix)?.strip_suffix(suffix));
-        let names: BTreeSet<&str> = names.filter(|name| is_queue_name(name)).collect();
-        // Leave out a queue that the preset derives from another name that was found.
-        let is_secondary = |name: &str| {
-            let mut templates = self
-                .transport
-                .queues
-                .keys()
-                .filter(|template| *template != QUEUE);
-            templates.any(|template| {
-                names
-                    .iter()
-                    .any(|main| template.replace(QUEUE, main) == name)
-            })
-        };
-        let main = names.iter().filter(|name| !is_secondary(name));
-        main.map(|name| (*name).to_owned()).collect()
+        let main = names.into_iter().filter(|name| !derived.contains(*name));
+        main.map(str::to_owned).collect()
     }
 
     /// Returns the manifest's queues for the library's queue `queue`, starting with the main one.
@@ -463,29 +524,74 @@ impl Library {
     /// Each key is `(is_added, name)`. `is_added` is `false` only for the main queue, which
     /// therefore sorts first. Each value holds the queue's manifest keys.
     fn templates(&self, queue: &str) -> BTreeMap<(bool, String), Map<String, Value>> {
+        let alias = self.alias(queue);
         let templates = self.transport.queues.iter().map(|(name, keys)| {
-            let keys = keys.iter();
-            let keys = keys.map(|(key, value)| (key.clone(), substitute(value, queue)));
-            ((name != QUEUE, name.replace(QUEUE, queue)), keys.collect())
+            let keys = keys.iter().map(|(key, value)| {
+                let queue = if key == "dead_letter" { alias } else { queue };
+                let fill = |text: &str| self.with_prefix(text).replace(QUEUE, queue);
+                (key.clone(), substitute(value, &fill))
+            });
+            ((name != QUEUE, name.replace(QUEUE, alias)), keys.collect())
         });
         templates.collect()
     }
 }
 
-fn is_queue_name(name: &str) -> bool {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    !name.is_empty() && name.chars().all(is_allowed)
+/// How much a call says for a key being a queue.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum KeyRole {
+    Used,
+    Consumed,
+    /// A consumer blocks on it.
+    Awaited,
+    /// It is a queue on `RabbitMQ` that has a consumer.
+    Subscribed,
 }
 
-fn substitute(value: &Value, queue: &str) -> Value {
+/// Returns the keys of those `calls` that could fill or empty a queue.
+fn queue_keys<'c>(calls: &[&'c Signature]) -> BTreeSet<(&'c str, KeyRole)> {
+    let mut keys = BTreeSet::new();
+    for call in calls {
+        match call {
+            Signature::Commands(commands) => {
+                for mut words in commands.iter().map(|command| command.split(' ')) {
+                    let name = words.next().unwrap_or_default();
+                    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+                    let role = if has(&["BRPOP", "BLPOP", "XREADGROUP"]) {
+                        KeyRole::Awaited
+                    } else if has(&["POP", "MOVE"]) {
+                        KeyRole::Consumed
+                    } else if has(&["PUSH", "XREAD", "ZRANGE", "EVAL"]) {
+                        KeyRole::Used
+                    } else {
+                        continue;
+                    };
+                    keys.extend(words.map(|key| (key, role)));
+                }
+            }
+            Signature::Action { action, queue } if action == "basic.consume" => {
+                keys.extend(queue.as_deref().map(|queue| (queue, KeyRole::Subscribed)));
+            }
+            _ => {}
+        }
+    }
+    keys
+}
+
+/// Returns whether `name` is the same in every run, and is printable. A normalized key has `{}` for an ID.
+fn is_literal(name: &str) -> bool {
+    !name.is_empty() && !name.contains("{}") && name.chars().all(|c| !c.is_control() && c != '\\')
+}
+
+fn substitute(value: &Value, fill: &impl Fn(&str) -> String) -> Value {
     match value {
-        Value::String(text) => text.replace(QUEUE, queue).into(),
+        Value::String(text) => fill(text).into(),
         Value::Array(items) => items
             .iter()
-            .map(|element| substitute(element, queue))
+            .map(|element| substitute(element, fill))
             .collect(),
         Value::Object(members) => {
-            let member = |(key, value): (&String, _)| (key.clone(), substitute(value, queue));
+            let member = |(key, value): (&String, _)| (key.clone(), substitute(value, fill));
             Value::Object(members.iter().map(member).collect())
         }
         other => other.clone(),

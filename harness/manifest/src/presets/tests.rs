@@ -124,6 +124,53 @@ fn recognizes_a_library_and_its_queues() {
     let bullmq = ["EVAL bull:orders:wait bull:orders:meta bull:orders:active"];
     assert_eq!(recognized(&bullmq).unwrap(), "bullmq orders");
     assert_eq!(recognized(&["BRPOP jobs"]), None);
+    let braces = ["EVAL bull:{mail}:wait bull:{mail}:meta bull:{mail}:active"];
+    assert_eq!(recognized(&braces).unwrap(), "bullmq {mail}");
+    let rq = [
+        "BLPOP rq:queue:mail:urgent",
+        "LMOVE rq:queue:sms rq:queue:sms:intermediate",
+    ];
+    assert_eq!(recognized(&rq).unwrap(), "rq mail:urgent sms");
+}
+
+#[test]
+fn recognizes_a_prefix() {
+    for (call, preset, prefix) in [
+        (
+            "EVAL a:b:mail:wait a:b:mail:meta a:b:mail:id",
+            "bullmq",
+            "a:b",
+        ),
+        (
+            "EVAL shop_queues:mail shop_queues:mail:notify",
+            "laravel",
+            "shop_",
+        ),
+    ] {
+        let library = recognize(REDIS, &[&commands(&[call])[0]]).unwrap();
+        assert_eq!(library.preset.name, preset);
+        assert_eq!(library.prefix.as_deref(), Some(prefix));
+        assert_eq!(library.queues, ["mail"]);
+    }
+}
+
+#[test]
+fn a_name_and_a_prefix_go_into_the_keys() {
+    let (key, value) = queue_entry("{mail}");
+    let manifest = parse(&format!(
+        "protocol: redis, uses: bull, prefix: shop, queues: {{ {key}: {value} }}"
+    ));
+    assert_eq!(consumed(&manifest), ["mail", "mail-delayed"]);
+    let broker = &manifest.dependencies[0];
+    assert!(format!("{:?}", broker.config).contains("shop:{mail}:failed"));
+    let bookkeeping = broker.library().unwrap().bookkeeping();
+    assert_eq!(Vec::from_iter(bookkeeping), ["shop:{mail}:*"]);
+    for keys in [
+        "uses: rq, prefix: shop",
+        "queues: { a: { list: a, name: b } }",
+    ] {
+        assert!(parse_in(Path::new("."), &format!("protocol: redis, {keys}")).is_err());
+    }
 }
 
 #[test]

@@ -264,6 +264,8 @@ keys! {
     /// It declares the library's default queue, or the queues that you name under `queues`
     /// (docs/reference/presets.md).
     USES("uses") { shape: Text, default: Described("none"), example: "celery" }
+    /// With the preset `bull`, `bullmq` or `laravel` on Redis: the start of the library's keys.
+    PREFIX("prefix") { shape: Text, default: Described("the library's default"), example: "shop" }
     /// How long your system takes to run an interrupted or failed job again. Set this if you have
     /// changed the library's timers. Up to two minutes, it increases the default `limits`. If it
     /// exceeds `limits.idle`, a job that stays in flight is `inconclusive` instead of stuck.
@@ -356,6 +358,12 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     reject_other_protocol_keys(cx, &table, protocol);
     let config = read_config(cx, &table, protocol, written);
     let uses = table.text(cx, DependencyKeys::USES);
+    // `presets::expand` has removed this key wherever it applies.
+    table.reject(
+        cx,
+        &[DependencyKeys::PREFIX],
+        "a preset whose keys have a prefix",
+    );
     // `presets::expand` has already loaded the preset, so `uses` is only validated here.
     let preset = cx.libraries.remove(name).map(|(library, span)| UsedPreset {
         library,

@@ -25,6 +25,8 @@ const KINDS: &[&str] = &[
 keys! {
     RedisQueueKeys: "Redis queue", "Queues in Redis";
 
+    /// With a preset: the library's name of the queue, if it has characters that a key in the manifest cannot.
+    NAME("name") { shape: Text, default: Described("the queue's key in the manifest"), example: "mail.urgent" }
     /// The Redis key of a list. An element counts as received when it is popped or moved.
     LIST("list") { shape: Text, default: Unset, example: "jobs" }
     /// The Redis key of a stream. An entry counts as received when the consumer group reads or
@@ -80,6 +82,12 @@ fn read_queue<'n>(
     names: &[&str],
 ) -> Option<RedisQueue> {
     let table = Table::read(cx, node, RedisQueueKeys::ALL, title)?;
+    // `presets::expand` has removed this key wherever it applies.
+    table.reject(
+        cx,
+        &[RedisQueueKeys::NAME],
+        "a queue of the dependency's preset",
+    );
     let (kind, node) = table.exactly_one(cx, KINDS)?;
     let key = text(cx, node, &table.key_path(kind))?.to_owned();
     if kind != RedisQueueKeys::STREAM {
