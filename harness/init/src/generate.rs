@@ -10,7 +10,7 @@ use rehearsal_manifest::Manifest;
 use super::draft::Draft;
 use super::error::{CreateError, InitError};
 use super::options::Options;
-use super::{compose, flags, library, secrets, services, submit};
+use super::{compose, flags, library, procfile, secrets, services, submit};
 
 /// The parts of a new manifest that need the user's attention.
 #[derive(Debug)]
@@ -85,12 +85,16 @@ pub fn generate(
     let mut draft = Draft::default();
     let mut files = options.from.clone();
     if files.is_empty() && options.process.is_empty() {
-        files.extend(compose::find_default().ok_or_else(|| {
+        let found = compose::find_default().or_else(|| Some(vec![procfile::find(root)?]));
+        files.extend(found.ok_or_else(|| {
             InitError::new(
-                "found no Compose file, and no processes were given",
+                "found no Compose file or Procfile, and no processes were given",
                 "add `--process 'worker=python3 worker.py'` for each program, or use `--from FILE`",
             )
         })?);
+    }
+    for file in files.extract_if(.., |file| procfile::is_procfile(file)) {
+        procfile::read(&file, &mut draft)?;
     }
     let mut env_files = Vec::new();
     let mut substituted = BTreeSet::new();

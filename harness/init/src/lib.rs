@@ -1,6 +1,6 @@
 //! Writes the manifest of a system, for `rehearse init`.
 //!
-//! [`create`] drafts a manifest from a Compose file or from command-line options, without running
+//! [`create`] drafts a manifest from a Compose file, a `Procfile` or command-line options, without running
 //! anything. The [`record`] module then runs the system without faults, and adds the dependencies,
 //! queues and routes that its traffic reveals. This crate prints nothing.
 
@@ -14,6 +14,7 @@ mod image;
 mod library;
 mod listen;
 mod options;
+mod procfile;
 pub mod record;
 mod secrets;
 mod services;

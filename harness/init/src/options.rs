@@ -7,10 +7,10 @@ use rehearsal_core::driver::{CONTAINERS, DRIVERS};
 /// The description of a system on the command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct Options {
-    /// Generate the manifest from this Docker Compose file (can be repeated)
+    /// Generate the manifest from this Docker Compose file or Procfile (can be repeated)
     ///
     /// Later files override earlier ones. Without `--from` and `--process`, the Compose file in the
-    /// current directory is used.
+    /// current directory is used, or else the Procfile.
     #[arg(long, value_name = "FILE")]
     pub from: Vec<PathBuf>,
     /// Add a process, such as 'worker=python3 worker.py' (can be repeated)
