@@ -2,13 +2,15 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use miette::miette;
 use rehearsal::internal::steps::finding_as_scenario;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
+use rehearsal_manifest::sample::{self, Sample};
+use rehearsal_manifest::{Manifest, Submit};
 use rehearsal_run::{Exit, command_line};
 use rehearsal_verdict::{Finding, Owner, findings};
 
@@ -37,27 +39,32 @@ pub(super) fn scenario(
     let suite = application.suite(&arguments.manifest.path());
     let suite = suite.map_err(CommandError::invalid)?;
     let chosen = choose_findings(arguments)?;
-    let scenarios = chosen
-        .iter()
-        .map(|finding| finding_as_scenario(finding, suite.manifest()));
-    let text = format!(
-        "Feature: Findings of explore\n\n{}",
-        scenarios.collect::<Vec<_>>().join("\n")
-    );
     let name = format!("finding-{}.feature", chosen[0].tests[0].id());
     let default = || arguments.manifest.sibling(FEATURES).join(name);
     let path = arguments.output.clone().unwrap_or_else(default);
-    // An existing file may have been edited, so it is never replaced.
-    let written = (path.parent().map_or(Ok(()), fs::create_dir_all))
-        .and_then(|()| File::create_new(&path)?.write_all(printable(&text).as_bytes()));
-    written.map_err(|error| {
-        let help = "choose another file with `--output`";
-        CommandError::invalid(miette!(
-            help = help,
-            "cannot create `{}`: {error}",
-            path.display()
-        ))
-    })?;
+    let manifest = suite.manifest();
+    // The path and the text of each sample, by its name.
+    let mut fixtures = indexmap::IndexMap::new();
+    let mut scenarios = Vec::new();
+    for finding in &chosen {
+        let mut relative = None;
+        let kind = finding.tests[0].kind.as_ref();
+        if let Some(name) = kind.filter(|kind| sample::is_sample(kind)) {
+            let file = path.with_extension(format!("sample-{}.json", fixtures.len() + 1));
+            let text = read_sample(manifest, name)?;
+            let (file, _) = fixtures.entry(name).or_insert((file, text));
+            relative = Some(relative_to(&manifest.root, file));
+        }
+        scenarios.push(finding_as_scenario(finding, manifest, relative.as_deref()));
+    }
+    let text = format!("Feature: Findings of explore\n\n{}", scenarios.join("\n"));
+    let feature = (path.clone(), printable(&text));
+    create_all(
+        &[&feature]
+            .into_iter()
+            .chain(fixtures.values())
+            .collect::<Vec<_>>(),
+    )?;
     let run = command_line(
         "run",
         &[
@@ -67,11 +74,56 @@ pub(super) fn scenario(
         .concat(),
     );
     let count = plural(chosen.len(), "scenario");
-    console.print(&format!(
-        "wrote {count} to {}\nrun it: {run}\n",
-        path.display()
-    ));
+    console.print(&format!("wrote {count} to {}\n", path.display()));
+    for (name, (file, _)) in &fixtures {
+        console.print(&format!(
+            "copied the sample `{name}` to {}; review it before you commit it, because its rows and \
+             headers can hold secrets\n",
+            file.display()
+        ));
+    }
+    console.print(&format!("run it: {run}\n"));
     Ok(Exit::Passed)
+}
+
+/// Returns the sample `name` in a form that a person can review.
+fn read_sample(manifest: &Manifest, name: &str) -> Result<String, CommandError> {
+    let manifest = manifest.clone().with_samples();
+    let manifest = manifest.map_err(CommandError::invalid)?;
+    let Submit::Sample(found) = manifest.messages.submit_of(Some(name)) else {
+        return Err(CommandError::invalid(miette!(
+            help = "run `rehearse explore` again with the current samples",
+            "the sample `{name}` no longer exists"
+        )));
+    };
+    let sample = Sample::read(&found.path).map_err(CommandError::invalid)?;
+    Ok(serde_json::to_string_pretty(&sample).expect("a sample is always serializable") + "\n")
+}
+
+/// Returns `path` relative to the directory `root` if it is inside, and otherwise as an absolute path.
+fn relative_to(root: &Path, path: &Path) -> PathBuf {
+    let [root, path] = [&Path::new(".").join(root), path]
+        .map(|path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
+    path.strip_prefix(root).unwrap_or(&path).to_owned()
+}
+
+/// Writes all `files`, or none. An existing file may have been edited, so it is never replaced.
+fn create_all(files: &[&(PathBuf, String)]) -> Result<(), CommandError> {
+    for (count, (path, text)) in files.iter().copied().enumerate() {
+        let written = (path.parent().map_or(Ok(()), fs::create_dir_all))
+            .and_then(|()| File::create_new(path)?.write_all(text.as_bytes()));
+        if let Err(error) = written {
+            for (earlier, _) in &files[..count] {
+                let _ = fs::remove_file(earlier);
+            }
+            return Err(CommandError::invalid(miette!(
+                help = "choose another file with `--output`",
+                "cannot create `{}`: {error}",
+                path.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the findings to write. There is at least one.
@@ -94,16 +146,6 @@ fn choose_findings(arguments: &ScenarioArguments) -> Result<Vec<Finding>, Comman
         None => finding.owner == Owner::Application,
     };
     let (chosen, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_chosen);
-    // Its scenario would run without the sample, and so pass although the bug is there.
-    let mut kinds = chosen
-        .iter()
-        .filter_map(|finding| finding.tests[0].kind.as_ref());
-    if let Some(sample) = kinds.find(|kind| rehearsal_manifest::sample::is_sample(kind)) {
-        return Err(CommandError::invalid(miette!(
-            help = "choose another finding with `--point`, or guard this one with `rehearse explore --check`",
-            "a scenario cannot use the sample `{sample}`"
-        )));
-    }
     if !chosen.is_empty() {
         return Ok(chosen);
     }

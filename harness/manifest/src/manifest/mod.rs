@@ -135,6 +135,15 @@ impl Manifest {
         Ok(self)
     }
 
+    /// Adds the sample at `path`, which is relative to the manifest, as a kind of message.
+    ///
+    /// # Errors
+    /// See [`Self::with_samples`].
+    pub fn with_sample(mut self, path: &Path) -> Result<Self, crate::sample::SampleError> {
+        self.add_sample(samples::read(&self, self.root.join(path))?);
+        Ok(self)
+    }
+
     fn add_sample(&mut self, sample: crate::SubmitSample) {
         self.saved.add_sample(&sample.path, &sample.head);
         self.messages.add_sample(sample);

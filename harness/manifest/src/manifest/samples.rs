@@ -19,7 +19,7 @@ pub(super) fn read_all(manifest: &Manifest) -> Result<Vec<SubmitSample>, SampleE
     paths.into_iter().map(|path| read(manifest, path)).collect()
 }
 
-fn read(manifest: &Manifest, path: PathBuf) -> Result<SubmitSample, SampleError> {
+pub(super) fn read(manifest: &Manifest, path: PathBuf) -> Result<SubmitSample, SampleError> {
     let mut head = Sample::read(&path)?;
     head.tables.clear();
     head.files.clear();

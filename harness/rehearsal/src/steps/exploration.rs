@@ -4,6 +4,7 @@
 //! therefore test the finding's fault at every call of its process, and look for the same damage.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::sync::Arc;
 
 use rehearsal_core::ids::RoleName;
@@ -11,10 +12,13 @@ use rehearsal_engine::rehearsal::Environment;
 use rehearsal_explore::{Exploration, ExploreError, Outcomes};
 use rehearsal_gherkin::{
     Arguments, Context, RunOptions, ScenarioIssue, StepDefinition, StepError, StepIssue, Table,
+    new_run_id,
 };
-use rehearsal_manifest::Manifest;
+use rehearsal_manifest::{Manifest, sample};
 use rehearsal_run::{Exit, Interrupt};
-use rehearsal_verdict::{DamageKey, Damaged, FaultKind, Finding, Mark, Phase, Request, findings};
+use rehearsal_verdict::{
+    DamageKey, Damaged, FaultKind, Finding, Mark, Owner, Phase, Request, findings,
+};
 use tokio::task::JoinHandle;
 
 use super::{ScenarioWorld, Step, StepResult};
@@ -40,7 +44,9 @@ const MAX_PAIRS: usize = 400;
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     let table = "An optional table can set `messages` (a number), `times` (`every`), `then` (a \
-        second fault) and `thorough` (`true`). The time limits of steps and scenarios do not apply.";
+        second fault), `thorough` (`true`), `owner` (`application`, to ignore what a worker library itself \
+        loses) and `sample` (the path of a sample, relative to the manifest, \
+        to submit in place of the manifest's messages). The time limits of steps and scenarios do not apply.";
     let injects = |expression, example, doc| {
         let definition = StepDefinition::when(expression).untimed().example(example);
         definition.doc(format!("{doc} {table}"))
@@ -53,8 +59,8 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         )
         .read_and_run(
             manifest,
-            |_: &Manifest, fault: String, role: RoleName, table: Option<Table>| {
-                read_request(&fault, Some(role), table.as_ref())
+            |manifest: &Manifest, fault: String, role: RoleName, table: Option<Table>| {
+                read_tests(manifest, &fault, Some(role), table.as_ref())
             },
             explore,
         ),
@@ -65,8 +71,8 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         )
         .read_and_run(
             manifest,
-            |_: &Manifest, fault: String, table: Option<Table>| {
-                read_request(&fault, None, table.as_ref())
+            |manifest: &Manifest, fault: String, table: Option<Table>| {
+                read_tests(manifest, &fault, None, table.as_ref())
             },
             explore,
         ),
@@ -78,21 +84,18 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Then \"partner/charges\" is never duplicated")
             .run(
                 async |world: &mut ScenarioWorld, state: String, damage: String| {
-                    let explored = world.explorer().results()?;
-                    check_compared(explored, &state)?;
+                    check_compared(world.explorer().results()?, &state)?;
                     let is_meant = |key: &DamageKey| {
                         key.state.to_string() == state && DAMAGE.contains(&(&damage, key.kind))
                     };
-                    check_findings(explored, is_meant)
+                    check_findings(world.explorer(), is_meant)
                 },
             ),
         StepDefinition::then(CHECKS[1])
             .doc("Checks that the exploration has no finding.")
             .example("Then every test survives")
             .run(async |world: &mut ScenarioWorld| {
-                check_findings(world.explorer().results()?, |damage| {
-                    damage.kind.is_failure()
-                })
+                check_findings(world.explorer(), |damage| damage.kind.is_failure())
             }),
     ]
 }
@@ -142,8 +145,10 @@ pub(super) struct Explorer {
     /// The run, the seed and the directory of the scenario.
     base: Request,
     count: u32,
-    running: Option<JoinHandle<Result<Exploration, ExploreError>>>,
+    running: Option<JoinHandle<Result<Exploration, StepError>>>,
     results: Option<Exploration>,
+    /// See the same field of [`Tests`].
+    spares_library: bool,
 }
 
 impl Explorer {
@@ -159,6 +164,7 @@ impl Explorer {
             count: 0,
             running: None,
             results: None,
+            spares_library: false,
         }
     }
 
@@ -181,10 +187,25 @@ impl Explorer {
     }
 }
 
-async fn explore(world: &mut ScenarioWorld, request: Request) -> StepResult {
+/// The tests that a step asks for.
+struct Tests {
+    request: Request,
+    /// The manifest with the step's sample, if it has one.
+    manifest: Option<Arc<Manifest>>,
+    /// Whether to ignore the findings that a worker library owns.
+    spares_library: bool,
+}
+
+async fn explore(world: &mut ScenarioWorld, tests: Tests) -> StepResult {
+    let Tests {
+        request,
+        manifest,
+        spares_library,
+    } = tests;
     world.report_progress("exploring");
     let explorer = world.explorer();
     explorer.count += 1;
+    explorer.spares_library = spares_library;
     let request = Request {
         run: explorer.base.run.clone(),
         seed: explorer.base.seed,
@@ -196,31 +217,76 @@ async fn explore(world: &mut ScenarioWorld, request: Request) -> StepResult {
         ..request
     };
     std::fs::create_dir_all(&request.directory).map_err(StepError::harness_error)?;
-    let environment = Arc::clone(&explorer.environment);
+    let shared = Arc::clone(&explorer.environment);
     let interrupt = explorer.interrupt.clone();
+    let runtime = tokio::runtime::Handle::current();
     let running = explorer
         .running
         .insert(tokio::task::spawn_blocking(move || {
-            rehearsal_explore::explore(
-                &environment,
-                &request,
-                &Outcomes::new(),
-                &interrupt,
-                &mut |_| {},
-            )
+            let explore = |environment: &Arc<Environment>, request: &Request| {
+                let done = Outcomes::new();
+                rehearsal_explore::explore(environment, request, &done, &interrupt, &mut |_| {})
+                    .map_err(|error| to_step_error(&error))
+            };
+            let Some(manifest) = manifest else {
+                return explore(&shared, &request);
+            };
+            let run = new_run_id();
+            let request = Request {
+                run: run.to_string(),
+                ..request
+            };
+            let own =
+                runtime.block_on(shared.open_beside(manifest, run, request.directory.clone()));
+            let own = Arc::new(own.map_err(StepError::harness_error)?);
+            let results = explore(&own, &request);
+            match runtime.block_on(own.close()).as_slice() {
+                [] => results,
+                leftovers => Err(StepError::harness_error(leftovers.join("; "))),
+            }
         }));
     let results = running.await;
     explorer.running = None;
-    let results = results
-        .map_err(StepError::harness_error)?
-        .map_err(|error| match error.exit() {
-            Exit::Failed => StepError::failed(error.to_string()),
-            Exit::Invalid => StepError::invalid(error.to_string()),
-            Exit::HarnessError => StepError::harness_error(error.to_string()),
-            _ => StepError::inconclusive(error.to_string()),
-        })?;
-    explorer.results = Some(results);
+    explorer.results = Some(results.map_err(StepError::harness_error)??);
     Ok(())
+}
+
+fn to_step_error(error: &ExploreError) -> StepError {
+    match error.exit() {
+        Exit::Failed => StepError::failed(error.to_string()),
+        Exit::Invalid => StepError::invalid(error.to_string()),
+        Exit::HarnessError => StepError::harness_error(error.to_string()),
+        _ => StepError::inconclusive(error.to_string()),
+    }
+}
+
+fn read_tests(
+    manifest: &Manifest,
+    fault: &str,
+    role: Option<RoleName>,
+    table: Option<&Table>,
+) -> Result<Tests, Vec<StepIssue>> {
+    let rows = table.and_then(Table::pairs).unwrap_or_default();
+    let mut tests = Tests {
+        request: read_request(fault, role, table)?,
+        manifest: None,
+        spares_library: rows.contains(&("owner", "application")),
+    };
+    for (row, (_, path)) in rows
+        .into_iter()
+        .enumerate()
+        .filter(|(_, (name, _))| *name == "sample")
+    {
+        let with_sample = manifest
+            .clone()
+            .with_sample(Path::new(path))
+            .map_err(|error| {
+                vec![StepIssue::from(StepError::invalid(error.to_string())).at_row(row)]
+            })?;
+        tests.request.job_names = vec![sample::name_of(Path::new(path))];
+        tests.manifest = Some(Arc::new(with_sample));
+    }
+    Ok(tests)
 }
 
 fn read_request(
@@ -237,8 +303,8 @@ fn read_request(
     };
     let invalid = || {
         StepError::invalid("invalid option of an exploration").with_help(
-            "use rows such as `| messages | 3 |`, `| times | every |`, `| then | kill |` and \
-             `| thorough | true |`",
+            "use rows such as `| messages | 3 |`, `| times | every |`, `| then | kill |`, \
+             `| thorough | true |` and `| sample | features/ship.json |`",
         )
     };
     let rows = table
@@ -253,6 +319,7 @@ fn read_request(
             }
             ("times", "every") => request.every = true,
             ("thorough", "true") => request.thorough = true,
+            ("sample", _) | ("owner", "application") => {}
             ("then", second) => {
                 request.fault_kinds.push(parse(second).map_err(at_row)?);
                 request.pairs = Some(MAX_PAIRS);
@@ -285,8 +352,12 @@ fn check_compared(explored: &Exploration, state: &str) -> StepResult {
 
 /// Fails if a finding has damage that `is_meant` selects. Without one, the step passes only if no
 /// test had an error or was inconclusive, and at least one test reached its crash point.
-fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool) -> StepResult {
-    let all = findings(&explored.plan, &explored.outcomes);
+fn check_findings(explorer: &Explorer, is_meant: impl Fn(&DamageKey) -> bool) -> StepResult {
+    let results = explorer.results()?;
+    let mut all = findings(&results.plan, &results.outcomes);
+    all.retain(|finding| {
+        !explorer.spares_library || !matches!(finding.owner, Owner::Library { .. })
+    });
     let meant = all
         .iter()
         .filter(|finding| finding.damage.iter().any(&is_meant))
@@ -307,7 +378,7 @@ fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool)
         return Err(StepError::failed(meant.join("\n")));
     }
     let with_mark = |mark| {
-        let outcome = explored
+        let outcome = results
             .outcomes
             .iter()
             .find(|outcome| outcome.mark == mark)?;
@@ -321,7 +392,7 @@ fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool)
     if let Some(error) = with_mark(Mark::Error) {
         return Err(StepError::harness_error(error));
     }
-    let is_empty = explored
+    let is_empty = results
         .outcomes
         .iter()
         .all(|outcome| outcome.mark == Mark::Unreached);
@@ -330,8 +401,13 @@ fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool)
     doubt.map_or(Ok(()), |reason| Err(StepError::inconclusive(reason)))
 }
 
-/// Returns a scenario that fails for as long as `finding` exists, indented for a feature file.
-pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
+/// Returns a scenario that fails for as long as `finding` exists, indented for a feature file. `sample`
+/// is the path of the sample that it needs, relative to the manifest.
+pub fn finding_as_scenario(
+    finding: &Finding,
+    manifest: &Manifest,
+    sample: Option<&Path>,
+) -> String {
     let test = &finding.tests[0];
     let key = &finding.damage[0];
     let title = finding.title.replace('\n', " ");
@@ -354,7 +430,15 @@ pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
         .site
         .crash_point()
         .is_some_and(|point| matches!(point.phase, Phase::Startup | Phase::Idle));
+    // A library's own window can do the same damage, and would keep the scenario failing after the fix.
+    let spares_library = finding.owner == Owner::Application
+        && manifest
+            .dependencies
+            .values()
+            .any(|one| one.preset.is_some());
     let options = [
+        spares_library.then(|| ("owner", "application".to_owned())),
+        sample.map(|path| ("sample", path.display().to_string())),
         (test.messages > 1 && test.fault != FaultKind::Race)
             .then(|| ("messages", test.messages.to_string())),
         test.every.then(|| ("times", "every".to_owned())),

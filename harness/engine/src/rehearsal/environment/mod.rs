@@ -101,7 +101,7 @@ pub struct Environment {
     reached: Mutex<BTreeSet<StageName>>,
     /// Warnings about omitted settings that were inferred from traffic.
     inferred: Mutex<BTreeSet<String>>,
-    no_cache: bool,
+    options: EnvironmentOptions,
     has_containers: bool,
     prepared_from: PreparedFrom,
 }
@@ -139,6 +139,25 @@ impl Environment {
         })
     }
 
+    /// Opens the environment of another `run` of the same build, whose `manifest` has other messages.
+    ///
+    /// # Errors
+    /// See [`Self::open`].
+    pub async fn open_beside(
+        &self,
+        manifest: Arc<Manifest>,
+        run: RunId,
+        directory: PathBuf,
+    ) -> Result<Self, EnvironmentError> {
+        let options = EnvironmentOptions {
+            run,
+            directory,
+            built: true,
+            ..self.options.clone()
+        };
+        Self::open(manifest, options, Arc::new(|_| {})).await
+    }
+
     async fn open_unboxed(
         manifest: Arc<Manifest>,
         options: EnvironmentOptions,
@@ -146,6 +165,7 @@ impl Environment {
         report: ProgressFn,
     ) -> Result<Self, EnvironmentError> {
         crate::protocols::check_enabled(&manifest)?;
+        let kept_options = options.clone();
         let containment = Containment::check(&manifest)?;
         // Warn now. The results repeat the warning, but only after the commands have run.
         if let Some(warning) = containment.warning() {
@@ -223,7 +243,7 @@ impl Environment {
             submitted: AtomicBool::new(false),
             reached: Mutex::default(),
             inferred: Mutex::default(),
-            no_cache: options.no_cache,
+            options: kept_options,
             has_containers: kind.needs_engine,
             prepared_from: PreparedFrom::Cache(Inputs::default()),
         };
@@ -251,7 +271,7 @@ impl Environment {
         files: &Arc<Files>,
         report: &ProgressFn,
     ) -> Result<(), EnvironmentError> {
-        let cache = if self.no_cache {
+        let cache = if self.options.no_cache {
             Err("--no-cache".to_owned())
         } else {
             let format = self.servers.data_format();
@@ -279,7 +299,7 @@ impl Environment {
         let log = FileLog::default();
         self.prepared_from = PreparedFrom::Commands(log.clone(), SystemTime::now());
         let redirects = Redirects::new(&self.network, files, has_stacks)?
-            .with_file_log((!self.no_cache).then(|| log.clone()));
+            .with_file_log((!self.options.no_cache).then(|| log.clone()));
         // `has_objects` means that the commands left data outside the databases. The result is then
         // not cached, because the restored rows could refer to objects that no longer exist.
         let has_objects = self
@@ -302,7 +322,7 @@ impl Environment {
 
     /// Returns whether the user has asked to do without cached results.
     pub fn ignores_cache(&self) -> bool {
-        self.no_cache
+        self.options.no_cache
     }
 
     /// Returns the directory for the saved results of explorations.
