@@ -8,6 +8,7 @@ import unittest
 import rehearse_harvest
 
 run = unittest.TestCase.run
+run_suite = unittest.TestSuite.run
 
 
 def run_and_harvest(case, result=None):
@@ -30,7 +31,14 @@ def run_and_harvest(case, result=None):
         rehearse_harvest.end(has_passed=bool(passed))
 
 
+def watch_and_run(suite, *args, **kwargs):
+    # The setup of the first class comes before the first test.
+    rehearse_harvest.files.watch()
+    return run_suite(suite, *args, **kwargs)
+
+
 unittest.TestCase.run = run_and_harvest
+unittest.TestSuite.run = watch_and_run
 
 # This file hides any other of its name.
 others = [entry for entry in sys.path if os.path.abspath(entry) != os.path.dirname(os.path.abspath(__file__))]

@@ -119,10 +119,14 @@ pub async fn record_requests(
                 sample = recorder.record(turn) => sample?,
                 () = interrupt.urgent() => return Ok(()),
             };
-            if let Some(sample) = sample
-                && let Some(name) = store.add(&sample)?
-            {
-                report(Recorded::Saved(&name));
+            match sample {
+                Work::Job(sample) => {
+                    if let Some(name) = store.add(&sample)? {
+                        report(Recorded::Saved(&name));
+                    }
+                }
+                Work::Write(sample) => store.add_tentative(&sample)?,
+                Work::None => {}
             }
         }
     }
@@ -210,6 +214,14 @@ impl Upstream {
     }
 }
 
+/// What a request has led to.
+enum Work {
+    Job(Sample),
+    /// A relay may find this write in an outbox minutes later. Only a replay, which skips time, can tell.
+    Write(Sample),
+    None,
+}
+
 struct Recorder<'a> {
     rehearsal: &'a Rehearsal,
     role: &'a RoleName,
@@ -219,8 +231,8 @@ struct Recorder<'a> {
 }
 
 impl Recorder<'_> {
-    /// Answers a request, and returns its sample if it has led to a job.
-    async fn record(&mut self, (head, body, client): Turn) -> Result<Option<Sample>, HarvestError> {
+    /// Answers a request, and returns what it has led to.
+    async fn record(&mut self, (head, body, client): Turn) -> Result<Work, HarvestError> {
         let mut sample = self.rehearsal.dump().await?;
         // Skip the calls so far, which do not belong to this request.
         self.seen += self.rehearsal.answered_calls(self.seen).len();
@@ -237,9 +249,11 @@ impl Recorder<'_> {
             path: path_of(&head).to_owned(),
             headers: headers.collect(),
             body: Content(body.to_vec()),
+            login: Vec::new(),
         });
         // Watch the request's work until one period of `QUIET` passes without a write.
         let mut has_enqueued = false;
+        let mut has_written = false;
         for _ in 0..MAX_WAITS {
             tokio::time::sleep(QUIET).await;
             let calls = self.rehearsal.answered_calls(self.seen);
@@ -252,7 +266,12 @@ impl Recorder<'_> {
             if !calls.iter().any(|call| call.wrote) {
                 break;
             }
+            has_written = true;
         }
-        Ok(has_enqueued.then_some(sample))
+        Ok(match (has_enqueued, has_written) {
+            (true, _) => Work::Job(sample),
+            (false, true) => Work::Write(sample),
+            (false, false) => Work::None,
+        })
     }
 }

@@ -29,6 +29,25 @@ impl Candidate {
     }
 }
 
+/// Returns the positions of up to `limit` calls of a job that together reach as much as possible. `reach` has
+/// the lines, routes and tables that each has met in its test.
+pub(crate) fn most_varied(reach: &[&BTreeSet<String>], limit: usize) -> BTreeSet<usize> {
+    let mut chosen = BTreeSet::new();
+    let mut covered = BTreeSet::new();
+    while chosen.len() < limit {
+        let others = (0..reach.len())
+            .rev()
+            .filter(|index| !chosen.contains(index));
+        let Some(best) = others.max_by_key(|index| reach[*index].difference(&covered).count())
+        else {
+            break;
+        };
+        covered.extend(reach[best].iter().cloned());
+        chosen.insert(best);
+    }
+    chosen
+}
+
 /// Returns one sample for each distinct set of effects. A job without any keeps one that does not work,
 /// so that `explore` can say why it never ran.
 pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
@@ -91,6 +110,14 @@ pub fn summarize(kept: &[Candidate], registered: &BTreeSet<String>) -> Vec<Strin
         return lines;
     }
     let is_sampled = |job: &str| kept.iter().any(|candidate| candidate.job() == job);
+    for job in registered.iter().filter(|job| !working.contains(job)) {
+        let mut own = kept.iter().filter(|candidate| candidate.job() == job);
+        if own.any(|candidate| candidate.effects.is_ok()) {
+            lines.push(format!(
+                "? a request leads to `{job}`, but that job changes nothing"
+            ));
+        }
+    }
     let unreached: Vec<&str> = registered
         .iter()
         .filter(|job| !working.contains(job) && !is_sampled(job))
@@ -137,6 +164,24 @@ mod tests {
         assert!(lines[1].ends_with("reached `d`"));
         assert!(lines[2].ends_with("2 of 4 job types"));
         assert_eq!(summarize(&kept, &BTreeSet::new()), lines[..1]);
+    }
+
+    #[test]
+    fn a_job_without_an_effect_does_not_count_as_working() {
+        let lines = summarize(
+            &candidates(&[("a#request1", "x")]),
+            &["a".to_owned()].into(),
+        );
+        assert!(lines[0].ends_with("changes nothing"));
+        assert!(lines[1].ends_with("0 of 1 job type"));
+    }
+
+    #[test]
+    fn the_calls_that_reach_the_most_new_code_are_chosen() {
+        let reach =
+            ["a", "a", "ab", "a", "c"].map(|lines| lines.chars().map(String::from).collect());
+        assert_eq!(most_varied(&reach.each_ref(), 2), [2, 4].into());
+        assert_eq!(most_varied(&reach.each_ref(), 3), [0, 2, 4].into());
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! The directory of samples. They can hold secrets, so only their owner can read them and Git ignores them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::may_be_secret;
-use rehearsal_manifest::sample::{self, SEPARATOR, Sample};
+use rehearsal_manifest::sample::{self, Request, SEPARATOR, Sample};
 
 use crate::error::HarvestError;
 
@@ -20,6 +20,12 @@ pub struct Store {
     directory: PathBuf,
     /// The most samples to take for one job or route.
     limit: usize,
+    /// The only job types to harvest. Empty means all.
+    jobs: Vec<String>,
+    /// The request to try for each sample, if its own does not work.
+    fallbacks: BTreeMap<String, Request>,
+    /// The requests that were saved in case a job follows much later.
+    tentative: BTreeSet<String>,
     /// The number of samples that this harvest has added, by the start of their names.
     added: BTreeMap<String, usize>,
     /// The origin of each number that is taken, by the start of the name. It is `None` once this harvest has
@@ -40,9 +46,24 @@ impl Store {
         Ok(Self {
             directory,
             limit,
+            jobs: Vec::new(),
+            fallbacks: BTreeMap::new(),
+            tentative: BTreeSet::new(),
             added: BTreeMap::new(),
             numbers: BTreeMap::new(),
         })
+    }
+
+    /// Leaves the samples of all other job types than `jobs` as they are, unless that list is empty.
+    #[must_use]
+    pub fn only_for(self, jobs: &[String]) -> Self {
+        let jobs = jobs.iter().map(|job| file_name(job)).collect();
+        Self { jobs, ..self }
+    }
+
+    /// Returns whether this harvest is about the sample `name`.
+    pub fn includes(&self, name: &str) -> bool {
+        self.jobs.is_empty() || self.jobs.iter().any(|job| job == sample::action_of(name))
     }
 
     pub fn directory(&self) -> &Path {
@@ -63,6 +84,9 @@ impl Store {
     /// the number that its test had before, and so its saved results.
     pub(crate) fn add(&mut self, sample: &Sample) -> Result<Option<String>, HarvestError> {
         let prefix = prefix_of(sample);
+        if !self.includes(&prefix) {
+            return Ok(None);
+        }
         let numbers = self.numbers.entry(prefix.clone()).or_default();
         if !self.added.contains_key(&prefix) {
             for path in [list(&self.directory)?, list(&self.directory.join(UNUSED))?].concat() {
@@ -85,13 +109,59 @@ impl Store {
         let number = own.map_or(next, |(number, _)| *number);
         numbers.insert(number, None);
         let name = format!("{prefix}{number}");
-        let path = self.directory.join(format!("{name}.json"));
+        self.write(&name, sample)?;
+        Ok(Some(name))
+    }
+
+    /// Like [`Self::add`], for a request that has led to no job so far.
+    pub(crate) fn add_tentative(&mut self, sample: &Sample) -> Result<(), HarvestError> {
+        let name = self.add(sample)?;
+        self.tentative.extend(name);
+        Ok(())
+    }
+
+    /// Removes the sample `name` if it was only saved in case a job follows. Returns whether it was.
+    ///
+    /// # Errors
+    /// If its file cannot be removed.
+    pub fn withdraw(&mut self, name: &str) -> Result<bool, HarvestError> {
+        let is_tentative = self.tentative.remove(name);
+        if is_tentative {
+            let path = self.path_of(name);
+            fs::remove_file(&path).map_err(HarvestError::at(&path))?;
+        }
+        Ok(is_tentative)
+    }
+
+    pub(crate) fn set_fallback(&mut self, name: String, request: Request) {
+        self.fallbacks.insert(name, request);
+    }
+
+    /// Gives the sample `name` its other request, if it has one. Returns whether it is worth another replay.
+    ///
+    /// # Errors
+    /// If its file cannot be rewritten.
+    pub fn fall_back(&mut self, name: &str) -> Result<bool, HarvestError> {
+        let Some(request) = self.fallbacks.remove(name) else {
+            return Ok(false);
+        };
+        let mut sample = Sample::read(&self.path_of(name))?;
+        sample.request = Some(request);
+        self.write(name, &sample).map(|()| true)
+    }
+
+    fn path_of(&self, name: &str) -> PathBuf {
+        self.directory.join(format!("{name}.json"))
+    }
+
+    fn write(&self, name: &str, sample: &Sample) -> Result<(), HarvestError> {
+        let path = self.path_of(name);
         let write = || {
             // Such a file is private, and an interrupt leaves no half of it under the final name.
             let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
             file.write_all(&serde_json::to_vec(sample)?)?;
             file.persist(&path)?;
-            Ok(Some(name))
+            Ok(())
         };
         write().map_err(HarvestError::at(&path))
     }
@@ -103,7 +173,11 @@ impl Store {
     pub fn arrange(&self, is_used: impl Fn(&str) -> bool) -> Result<(), HarvestError> {
         let unused = self.directory.join(UNUSED);
         for path in [list(&self.directory)?, list(&unused)?].concat() {
-            let directory = if is_used(&sample::name_of(&path)) {
+            let name = sample::name_of(&path);
+            if !self.includes(&name) {
+                continue;
+            }
+            let directory = if is_used(&name) {
                 &self.directory
             } else {
                 &unused
@@ -124,7 +198,7 @@ pub(crate) fn list(directory: &Path) -> Result<Vec<PathBuf>, HarvestError> {
 
 /// Returns the name of `sample` without its number, such as `send_mail#` for a job's message. A
 /// request gets `send_mail#request`, or `POST-orders#request` if its job is unknown.
-fn prefix_of(sample: &Sample) -> String {
+pub(crate) fn prefix_of(sample: &Sample) -> String {
     let route = sample.request.as_ref().map(|request| {
         let path = request.path.split('?').next().unwrap_or_default();
         let words = path
@@ -136,12 +210,17 @@ fn prefix_of(sample: &Sample) -> String {
     });
     let source = if route.is_some() { "request" } else { "" };
     let name = sample.job.clone().or(route).unwrap_or_default();
+    format!("{}{SEPARATOR}{source}", file_name(&name))
+}
+
+/// Returns the name of a job or a route as the start of a file's name.
+fn file_name(name: &str) -> String {
     let mut name = name.replace(
         |c: char| !c.is_ascii_alphanumeric() && !"._".contains(c),
         "-",
     );
     name.truncate(MAX_NAME_LEN);
-    format!("{}{SEPARATOR}{source}", name.trim_matches(['-', '.']))
+    name.trim_matches(['-', '.']).to_owned()
 }
 
 #[cfg(test)]
@@ -191,6 +270,17 @@ mod tests {
     }
 
     #[test]
+    fn a_harvest_for_one_job_leaves_the_others_where_they_are() {
+        let root = tempfile::tempdir().unwrap();
+        harvest(root.path(), &["Shop::Ship", "mail"]);
+        let store = Store::open(root.path(), 2).unwrap();
+        let mut store = store.only_for(&["Shop::Ship".to_owned()]);
+        assert_eq!(store.add(&sample_of("mail")).unwrap(), None);
+        store.arrange(|_| false).unwrap();
+        assert_eq!(names(&store), ["mail#1"]);
+    }
+
+    #[test]
     fn a_new_test_leaves_the_other_samples_their_numbers() {
         let root = tempfile::tempdir().unwrap();
         let add = |origins: &[&str]| {
@@ -224,6 +314,7 @@ mod tests {
             path: "/reset/xKqPzRtWvBnM/7/confirm?key=a".to_owned(),
             headers: [].into(),
             body: sample::Content(Vec::new()),
+            login: Vec::new(),
         };
         let sample = Sample {
             request: Some(request),

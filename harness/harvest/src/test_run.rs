@@ -11,15 +11,17 @@ use std::{env, fs, io};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::sample::Sample;
+use rehearsal_manifest::sample::{Request, Sample};
 use rehearsal_process::{Registry, add_to_run};
 use rehearsal_run::Interrupt;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::error::HarvestError;
 use crate::requests::entry_point;
-use crate::store::{Store, list};
+use crate::selection::most_varied;
+use crate::store::{Store, list, prefix_of};
 
 macro_rules! adapters {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("../python/", $name)))),*] };
@@ -30,12 +32,32 @@ const ADAPTERS: &[(&str, &str)] = adapters![
     "rehearse_harvest/__init__.py",
     "rehearse_harvest/clients.py",
     "rehearse_harvest/databases.py",
+    "rehearse_harvest/files.py",
     "rehearse_harvest/hooks.py",
     "rehearse_harvest/libraries.py",
-    "rehearse_harvest/pytest_plugin.py"
+    "rehearse_harvest/login.py",
+    "rehearse_harvest/pytest_plugin.py",
+    "rehearse_harvest/reach.py"
 ];
 /// The presets that `libraries.py` has an adapter for.
 const LIBRARIES: [&str; 3] = ["celery", "rq", "dramatiq"];
+
+/// A call of a job, or a request, as an adapter saves it.
+#[derive(Deserialize)]
+struct Found {
+    sample: Sample,
+    /// The lines, routes and tables that it has met.
+    reach: BTreeSet<String>,
+    /// The same request with a login command in place of its saved session.
+    fallback: Option<Request>,
+}
+
+impl Found {
+    fn read(path: &Path) -> Result<Self, HarvestError> {
+        let read = || Ok(serde_json::from_slice(&fs::read(path)?)?);
+        read().map_err(HarvestError::at(path))
+    }
+}
 
 /// The result of a test suite.
 pub struct TestRun {
@@ -81,15 +103,35 @@ pub async fn run_tests(
             program: command[0].display().to_string(),
             reason,
         })?;
-    // The name of a file depends only on its test, so a sample keeps its number if tests run in another order.
-    for path in list(directory)? {
-        store.add(&Sample::read(&path)?)?;
-    }
+    add_most_varied(directory, store)?;
     let problems = fs::read_to_string(directory.join("problems")).unwrap_or_default();
     Ok(TestRun {
         status,
         problems: problems.lines().map(str::to_owned).collect(),
     })
+}
+
+/// Adds those of the calls in `directory` that differ most from the others of their job.
+fn add_most_varied(directory: &Path, store: &mut Store) -> Result<(), HarvestError> {
+    // The rows of all calls may not fit into memory, so each file is read twice.
+    let mut jobs: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    // The name of a file depends only on its test, so a sample keeps its number if tests run in another order.
+    for path in list(directory)? {
+        let Found { sample, reach, .. } = Found::read(&path)?;
+        jobs.entry(prefix_of(&sample))
+            .or_default()
+            .push((path, reach));
+    }
+    for calls in jobs.values() {
+        let reach = Vec::from_iter(calls.iter().map(|(_, reach)| reach));
+        for index in most_varied(&reach, store.limit()) {
+            let found = Found::read(&calls[index].0)?;
+            if let Some((name, request)) = store.add(&found.sample)?.zip(found.fallback) {
+                store.set_fallback(name, request);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns what the adapters need to know about the deployment.

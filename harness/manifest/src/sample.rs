@@ -61,6 +61,9 @@ pub struct Request {
     pub headers: BTreeMap<String, String>,
     #[serde(default)]
     pub body: Content,
+    /// A command that runs like the process, and prints further headers as `NAME: VALUE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub login: Vec<String>,
 }
 
 impl Request {

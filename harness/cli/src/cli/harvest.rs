@@ -37,6 +37,12 @@ pub(super) struct HarvestArguments {
     /// Take at most N messages and N requests for each job type
     #[arg(long, value_name = "N", default_value = "4", value_parser = super::number::parse_positive)]
     per_job: NonZeroUsize,
+    /// Collect and replay only the samples of this job type (can be repeated)
+    #[arg(long = "job", value_name = "NAME")]
+    job_names: Vec<String>,
+    /// Number of samples to replay in parallel [default: based on the number of cores]
+    #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
+    jobs: Option<NonZeroUsize>,
     /// Port on which to record requests [default: a free one]
     #[arg(long, value_name = "PORT", conflicts_with = "command")]
     port: Option<u16>,
@@ -76,7 +82,8 @@ pub(super) fn harvest(
 ) -> Result<Exit, CommandError> {
     let manifest =
         Manifest::load(&arguments.system.manifest.path()).map_err(CommandError::invalid)?;
-    let mut store = Store::open(&manifest.root, arguments.per_job.get())?;
+    let store = Store::open(&manifest.root, arguments.per_job.get())?;
+    let mut store = store.only_for(&arguments.job_names);
     // A run without faults makes no random choice, so any seed will do.
     let run = Arc::new(arguments.system.new_run(&manifest.name, 1));
     let _directory = super::output::create_run_directory(&run)?;
@@ -100,11 +107,19 @@ pub(super) fn harvest(
     }
     // The samples of an earlier harvest must not hide that this one has failed.
     if !arguments.replay && store.added() == 0 {
-        console.print("found no sample, because no passing test or request reached a job (see docs/guides/harvest.md)\n");
+        let job = match arguments.job_names.as_slice() {
+            [] => "a job".to_owned(),
+            names => format!("`{}`", names.join("` or `")),
+        };
+        console.print(&format!("found no sample, because no passing test or request reached {job} (see docs/guides/harvest.md)\n"));
         return Ok(Exit::Inconclusive);
     }
     store.arrange(|_| true)?;
-    let (candidates, registered) = replay_all(application, &manifest, &run, console)?;
+    let jobs = arguments.jobs.unwrap_or_else(RunOptions::default_jobs);
+    let (candidates, mut registered) =
+        replay_all(application, &manifest, &run, jobs, &mut store, console)?;
+    let chosen = &arguments.job_names;
+    registered.retain(|job| chosen.is_empty() || chosen.contains(job));
     let total = plural(candidates.len(), "sample");
     for line in describe_partial_failures(&candidates) {
         console.print(&format!("{line}\n"));
@@ -214,6 +229,8 @@ fn replay_all(
     application: &Application,
     manifest: &Manifest,
     run: &RunInfo,
+    jobs: NonZeroUsize,
+    store: &mut Store,
     console: &mut Console,
 ) -> Result<(Vec<Candidate>, BTreeSet<String>), CommandError> {
     let mut registered = BTreeSet::new();
@@ -229,6 +246,7 @@ fn replay_all(
         // Replay the samples that have not run yet, and those that may have lacked a stub.
         names.retain(|name| {
             is_sample(name)
+                && store.includes(name)
                 && replays
                     .get(name)
                     .is_none_or(|(replay, _)| replay.may_need_stub)
@@ -243,10 +261,20 @@ fn replay_all(
             ..run.clone()
         });
         let mut requests = Vec::new();
-        let (results, jobs) = replay_round(application, &manifest, &run, &names, console)?;
-        registered.extend(jobs);
+        let (results, known) = replay_round(application, &manifest, &run, jobs, &names, console)?;
+        registered.extend(known);
+        let mut has_fallback = false;
         for mut replay in results {
             requests.append(&mut replay.requests);
+            replays.remove(&replay.name);
+            if replay.has_no_job && store.withdraw(&replay.name)? {
+                continue;
+            }
+            if replay.effects.is_err() && round < MAX_ROUNDS && store.fall_back(&replay.name)? {
+                console.print(&format!("trying {} again with a new login\n", replay.name));
+                has_fallback = true;
+                continue;
+            }
             let is_request = !manifest.messages.submit_of(Some(&replay.name)).is_direct();
             replays.insert(replay.name.clone(), (replay, is_request));
         }
@@ -258,10 +286,11 @@ fn replay_all(
         for line in recording.warnings() {
             console.print(&format!("? {line}\n"));
         }
-        if !has_new_stubs {
+        if has_new_stubs {
+            recording.save().map_err(failed)?;
+        } else if !has_fallback {
             break;
         }
-        recording.save().map_err(failed)?;
     }
     let candidates = replays
         .into_values()
@@ -277,13 +306,14 @@ fn replay_round(
     application: &Application,
     manifest: &Manifest,
     run: &Arc<RunInfo>,
+    jobs: NonZeroUsize,
     names: &[String],
     console: &mut Console,
 ) -> Result<(Vec<Replay>, BTreeSet<String>), CommandError> {
     console.print(&format!("replaying {}\n", plural(names.len(), "sample")));
     let suite = Arc::new(application.suite_from_manifest(manifest.clone()));
     let request = Request {
-        jobs: RunOptions::default_jobs(),
+        jobs,
         ..Request::new(run.id.to_string(), run.directory.clone())
     };
     let interrupt = console.interrupt.clone();

@@ -19,8 +19,8 @@ use rehearsal_manifest::lookup::lookup_body;
 use rehearsal_manifest::protocol::kafka::KEY_ATTRIBUTE;
 use rehearsal_manifest::sample::{self, Sample};
 use rehearsal_manifest::{
-    JobList, Lookup, Manifest, PathStep, Selector, Submit, SubmitCommand, SubmitToQueue, Template,
-    UnknownPlaceholder, render_json,
+    Command, JobList, Lookup, Manifest, PathStep, Selector, Submit, SubmitCommand, SubmitToQueue,
+    Template, UnknownPlaceholder, render_json,
 };
 use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::http::job_in_reply;
@@ -43,6 +43,9 @@ use rehearsal_core::evidence::RejectionCause;
 
 /// How long the client waits for a reply that a fault may be blocking.
 const FAULT_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The number of lines that the error of a failed login shows.
+const MAX_LOGIN_LINES: usize = 10;
 
 /// The outcome of a submission.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,11 +116,13 @@ pub struct Client {
     commands: Commands,
     /// The reply timeout that the scenario has set, if any. It replaces the default timeout.
     timeout: Option<Duration>,
-    /// The placeholders that `messages.setup` has set, once it has run.
+    /// The placeholders that `messages.setup` has set, or the headers that a login has printed, once it has run.
     setup: tokio::sync::OnceCell<BTreeMap<String, String>>,
     /// The bodies that replace those of `submit`.
     bodies: BTreeMap<MessageName, Value>,
     has_sample: bool,
+    /// The command that logs the sample's user in.
+    login: Option<Command>,
 }
 
 impl Client {
@@ -134,6 +139,9 @@ impl Client {
             setup: tokio::sync::OnceCell::new(),
             bodies: plan.bodies().clone(),
             has_sample: plan.sample(&resources.manifest).is_some(),
+            login: plan
+                .sample(&resources.manifest)
+                .and_then(|sample| login_command(&resources.manifest, &sample.head)),
         }
     }
 
@@ -150,19 +158,21 @@ impl Client {
         &self.commands
     }
 
-    /// Runs `messages.setup`, unless it has already run or the manifest has none.
+    /// Returns the command that must run before the first submission.
+    pub fn setup_command(&self) -> Option<&Command> {
+        // A sample has all the state that it needs.
+        let declared = self.manifest.messages.setup.as_ref();
+        self.login
+            .as_ref()
+            .or(declared.filter(|_| !self.has_sample))
+    }
+
+    /// Runs `messages.setup` or a sample's login, unless it has already run or there is none.
     ///
     /// # Errors
     /// Fails if the command does not exit with code 0.
     pub async fn set_up(&self) -> Result<(), RehearsalError> {
-        // A sample has all the state that it needs.
-        let Some(command) = self
-            .manifest
-            .messages
-            .setup
-            .as_ref()
-            .filter(|_| !self.has_sample)
-        else {
+        let Some(command) = self.setup_command() else {
             return Ok(());
         };
         let run = || async {
@@ -170,8 +180,21 @@ impl Client {
                 .commands
                 .run(command, Vec::new(), self.default_timeout())
                 .await?;
-            if result.outcome.is_success() {
-                return Ok(setup_values(&String::from_utf8_lossy(&result.output)));
+            let output = String::from_utf8_lossy(&result.output);
+            match (result.outcome.is_success(), self.login.is_some()) {
+                (true, true) => return Ok(login_headers(&output)),
+                (true, false) => return Ok(setup_values(&output)),
+                // Its command line has a whole script.
+                (false, true) => {
+                    let error = result.stderr.trim().lines();
+                    let error = Vec::from_iter(error.rev().take(MAX_LOGIN_LINES));
+                    let error = Vec::from_iter(error.into_iter().rev()).join("\n");
+                    return Err(RehearsalError::Login(format!(
+                        "{}\n{error}",
+                        result.outcome
+                    )));
+                }
+                (false, false) => {}
             }
             Err(RehearsalError::Setup {
                 reason: format!(
@@ -364,7 +387,7 @@ impl Client {
         let address = self.address_of(&saved.process.as_str().into()).await?;
         let method = Method::from_bytes(saved.method.as_bytes()).unwrap_or(Method::POST);
         let mut request = http_client().request(method, format!("http://{address}{}", saved.path));
-        for (name, value) in &saved.headers {
+        for (name, value) in with_login(&saved.headers, self.setup.get()) {
             request = request.header(name, value);
         }
         Ok(
@@ -664,6 +687,60 @@ fn setup_values(output: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
+/// Returns the login of `sample` as a command with the variables and the image of its process.
+fn login_command(manifest: &Manifest, sample: &Sample) -> Option<Command> {
+    let request = sample
+        .request
+        .as_ref()
+        .filter(|request| !request.login.is_empty())?;
+    let process = &manifest.processes[&RoleName::new(request.process.as_str())];
+    let mut command = Command {
+        words: request.login.iter().map(Template::literal).collect(),
+        image: process.container.settings.image.clone(),
+        ..process.command.clone()
+    };
+    // A command does not listen.
+    let is_own_port = |name: &str| matches!(name, "port" | "listen");
+    let variables = &mut command.environment;
+    variables.retain(|_, value| !value.placeholders().any(is_own_port));
+    Some(command)
+}
+
+/// Returns the lines `NAME: VALUE` of `output`. An application may log to its standard output too, so only
+/// those after the last empty line count.
+fn login_headers(output: &str) -> BTreeMap<String, String> {
+    let lines = output
+        .trim_end()
+        .lines()
+        .rev()
+        .take_while(|line| !line.is_empty());
+    let pairs = lines.filter_map(|line| line.split_once(": "));
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    pairs
+        .filter(|(name, _)| is_name(name))
+        .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
+        .collect()
+}
+
+/// Adds the headers of a `login` to the `saved` ones. It replaces them, apart from the cookies.
+fn with_login(
+    saved: &BTreeMap<String, String>,
+    login: Option<&BTreeMap<String, String>>,
+) -> BTreeMap<String, String> {
+    let saved = saved
+        .iter()
+        .map(|(name, value)| (name.to_lowercase(), value.clone()));
+    let mut headers: BTreeMap<_, _> = saved.collect();
+    for (name, value) in login.into_iter().flatten() {
+        let value = match headers.get(name).filter(|_| name == "cookie") {
+            Some(cookies) => format!("{cookies}; {value}"),
+            None => value.clone(),
+        };
+        headers.insert(name.clone(), value);
+    }
+    headers
+}
+
 fn encode_form(
     fields: &[(String, Template)],
     lookup: &Lookup<'_>,
@@ -805,6 +882,18 @@ fn excerpt(reply: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_adds_its_cookie_and_replaces_other_headers() {
+        let login = login_headers("INFO: booted\n\nCookie: session=1\nAuthorization: Token new\n");
+        let saved = [("Cookie", "csrf=0"), ("authorization", "Token old")];
+        let saved = saved.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let headers = with_login(&saved.into(), Some(&login));
+        assert_eq!(
+            Vec::from_iter(headers.values()),
+            ["Token new", "csrf=0; session=1"]
+        );
+    }
 
     #[test]
     fn default_job_is_the_submitted_id() {

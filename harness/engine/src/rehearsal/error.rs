@@ -19,6 +19,9 @@ pub enum RehearsalError {
     /// The command in `explore.jobs` did not succeed.
     #[error("the `explore.jobs` command failed: {0}")]
     JobList(String),
+    /// The command that logs a sample's user in has failed.
+    #[error("the sample's `login` command {0}")]
+    Login(String),
     #[error(
         "there is nothing to submit; set `messages.submit`, or run `rehearse harvest` before `explore`"
     )]

@@ -1,6 +1,6 @@
 //! Runs each sample once without faults, so that `rehearse harvest` can tell which are worth exploring.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rehearsal_core::normalized::{NormalizedCall, Signature};
@@ -35,6 +35,8 @@ pub struct Replay {
     /// Its jobs and their durable calls, or the reason why it cannot be explored. Two samples with equal
     /// effects would get much the same tests.
     pub effects: Result<BTreeSet<String>, String>,
+    /// Whether it has run to its end, and has led to no job.
+    pub has_no_job: bool,
     /// The directories in which it has changed files, as addresses.
     pub directories: BTreeSet<String>,
     /// Its requests that no route of a stub answers.
@@ -191,17 +193,32 @@ async fn replay_one(context: &Context, name: String, controls: &FirstControls) -
     let files = changed.iter().filter(|address| is_file_address(address));
     let may_need_stub =
         rehearsed.as_ref().is_err_and(JudgeError::is_harness_error) || !requests.is_empty();
+    let flow = rehearsed
+        .as_ref()
+        .ok()
+        .map(|runs| flow_of(context, &runs[0]));
+    let has_job = |flow: &Flow| {
+        let mut kinds = flow.calls.iter().map(|call| call.kind);
+        kinds.any(|kind| kind.is_delivery() || kind == CallKind::Enqueue)
+    };
+    let effects = match (&rehearsed, &flow) {
+        (Err(error), _) => Err(error.describe_for_sample()),
+        (Ok(runs), Some(flow)) if has_job(flow) => effects(flow, &runs[0], &changed),
+        _ => Err(
+            "it leads to no job; the deployment may need the tests' secret key or settings"
+                .to_owned(),
+        ),
+    };
     Replay {
         name,
+        has_no_job: flow.is_some_and(|flow| !has_job(&flow)),
         is_certain: !may_need_stub && rehearsed.as_ref().err().is_none_or(JudgeError::is_certain),
         is_reused: false,
         directories: files
             .filter_map(|address| Some(address.rsplit_once('/')?.0.to_owned()))
             .collect(),
         may_need_stub,
-        effects: rehearsed
-            .map_err(|error| error.describe_for_sample())
-            .and_then(|runs| effects(context, &runs[0], &changed)),
+        effects,
         requests,
     }
 }
@@ -220,13 +237,7 @@ fn lacks_route(manifest: &Manifest, call: &NormalizedCall) -> bool {
         })
 }
 
-/// Returns the names of the sample's jobs, its durable calls as `PROCESS CALL`, and `files` if any of
-/// the `changed` addresses is in one. Fails with the reason if the sample leads to no job or has no effect.
-fn effects(
-    context: &Context,
-    run: &FaultFree,
-    changed: &BTreeSet<String>,
-) -> Result<BTreeSet<String>, String> {
+fn flow_of(context: &Context, run: &FaultFree) -> Flow {
     let manifest = context.manifest();
     let trace = Trace::new(
         &run.calls,
@@ -234,37 +245,44 @@ fn effects(
         &GeneratedNames::default(),
         Span::ONE_MESSAGE,
     );
-    let flow = Flow::new(manifest, None, &trace, &run.calls, &libraries(manifest));
-    if !flow
-        .calls
-        .iter()
-        .any(|call| call.kind.is_delivery() || call.kind == CallKind::Enqueue)
-    {
-        return Err(
-            "it leads to no job; the deployment may need the tests' secret key or settings"
-                .to_owned(),
-        );
-    }
-    let durable = flow.calls.iter().filter(|call| match call.kind {
-        CallKind::Read | CallKind::Receive | CallKind::Take => false,
-        // A commit can hold the job's writes too.
-        CallKind::Acknowledge => flow.databases.contains(&call.call.dependency),
-        CallKind::Enqueue => true,
-        _ => !flow.uses_library(&call.call),
-    });
-    let mut effects: BTreeSet<String> = durable
-        .map(|call| format!("{} {}", call.process, call.call.generalized()))
-        .collect();
-    effects.extend(
-        changed
-            .iter()
-            .any(|address| is_file_address(address))
-            .then(|| "files".to_owned()),
-    );
+    Flow::new(manifest, None, &trace, &run.calls, &libraries(manifest))
+}
+
+/// Returns the durable calls of a sample as `PROCESS CALL`, the names of the jobs that make one, and `files`
+/// if any of the `changed` addresses is in one. Fails with the reason if the sample has no effect.
+fn effects(
+    flow: &Flow,
+    run: &FaultFree,
+    changed: &BTreeSet<String>,
+) -> Result<BTreeSet<String>, String> {
     // A delayed job has not had its effect yet.
     if !run.leaves_delayed && changed.is_empty() {
         return Err(JudgeError::NoEffect(String::new()).describe_for_sample());
     }
-    effects.extend(flow.jobs().cloned());
+    let mut effects = BTreeSet::new();
+    // The job that each process is running.
+    let mut jobs = BTreeMap::new();
+    for call in &flow.calls {
+        let is_durable = match call.kind {
+            CallKind::Read => false,
+            CallKind::Receive | CallKind::Take => {
+                jobs.insert(&call.process, call.job.clone());
+                false
+            }
+            // A commit can hold the job's writes too.
+            CallKind::Acknowledge => flow.databases.contains(&call.call.dependency),
+            CallKind::Enqueue => true,
+            _ => !flow.uses_library(&call.call),
+        };
+        if is_durable {
+            effects.insert(format!("{} {}", call.process, call.call.generalized()));
+            effects.extend(jobs.get(&call.process).cloned().flatten());
+        }
+    }
+    // No call shows which job has written a file.
+    if changed.iter().any(|address| is_file_address(address)) {
+        effects.insert("files".to_owned());
+        effects.extend(flow.jobs().cloned());
+    }
     Ok(effects)
 }

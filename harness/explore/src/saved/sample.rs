@@ -48,6 +48,7 @@ pub(super) fn fingerprint(sample: &Sample) -> String {
         let _ = write!(text, "{} {} {path:?}", request.process, request.method);
         text += &masks.apply(&format!("{:?}", request.headers));
         text += &masks.apply_to_bytes(&request.body);
+        text += &masks.apply(&request.login.join(" "));
     }
     text += &masks.apply(&format!("{:?}", sample.tables));
     for (path, Content(bytes)) in &sample.files {

@@ -605,11 +605,11 @@ impl Deployment {
             .collect()
     }
 
-    /// Prepares a started deployment for its workload. Waits for the work of `messages.setup`.
+    /// Prepares a started deployment for its workload. Waits for the work of `messages.setup`, or of a login.
     pub(crate) async fn set_up(&self) -> Result<(), RehearsalError> {
         self.rehearsal().advance_new_sequences().await?;
         self.rehearsal().read_catalogs().await?;
-        if self.manifest().messages.setup.is_some() {
+        if self.rehearsal().client().setup_command().is_some() {
             self.rehearsal().client().set_up().await?;
             self.disturb();
             self.watch(async |pending, quiet| Ok(pending.is_empty() && quiet > MIN_PAUSE))

@@ -1,5 +1,6 @@
 """Observes calls without changing what a test sees."""
 import contextlib
+import contextvars
 import functools
 import json
 import os
@@ -11,6 +12,8 @@ SETTINGS = json.loads(os.environ.get("REHEARSE_HARVEST", "{}"))
 open_file = open
 # For the ID of each mock that stands for a job: its observer, and the mock, which keeps the ID in use.
 mocks = {}
+# The stack that unwinds at the end of the innermost observed call.
+endings = contextvars.ContextVar("endings")
 
 
 @contextlib.contextmanager
@@ -29,16 +32,23 @@ def observe(owner, name, before=None, after=None):
 
     @functools.wraps(original)
     def wrapper(self, /, *args, **kwargs):
-        if before:
-            with reporting(f"observe {owner.__name__}.{name}"):
-                before(self, *args, **kwargs)
-        result = original(self, *args, **kwargs)
-        if after:
-            with reporting(f"observe {owner.__name__}.{name}"):
-                after(self, result)
-        return result
+        with contextlib.ExitStack() as ending:
+            ending.callback(endings.reset, endings.set(ending))
+            if before:
+                with reporting(f"observe {owner.__name__}.{name}"):
+                    before(self, *args, **kwargs)
+            result = original(self, *args, **kwargs)
+            if after:
+                with reporting(f"observe {owner.__name__}.{name}"):
+                    after(self, result)
+            return result
 
     setattr(owner, name, wrapper)
+
+
+def during_call(context):
+    """Stays in `context` until the observed call that is in progress has ended."""
+    return endings.get().enter_context(context)
 
 
 def observe_mocks(observers_of):

@@ -70,6 +70,7 @@ impl SavedManifest {
                 path: request.route(),
                 headers: BTreeMap::new(),
                 body: sample::Content::default(),
+                login: Vec::new(),
             }),
             ..Sample::default()
         };
