@@ -37,6 +37,8 @@ pub(crate) struct ArmedFault {
     pub(crate) timer_phase: Option<Phase>,
     /// The reason why the server that this fault killed could not be restarted.
     pub(crate) restart_error: Option<String>,
+    /// The digests of the latest call that counted, until one has triggered the fault.
+    pub(crate) digests: [u64; 2],
     /// The targeted messages. This is a set because a scenario can target thousands of messages.
     targets: FxHashSet<MessageName>,
     /// The number of hits counted for a [`Trigger::StageReached`] in the current phase.
@@ -102,6 +104,7 @@ impl Faults {
             },
             timer_phase: None,
             restart_error: None,
+            digests: [0; 2],
             trigger_hits: 0,
             hits: BTreeMap::new(),
             invocations: BTreeMap::new(),

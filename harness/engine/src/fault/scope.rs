@@ -47,6 +47,8 @@ pub enum Point {
         except: Vec<u64>,
         /// If set, only calls with this digest count.
         only: Option<u64>,
+        /// If set, a call after the first affected one counts only if its digest with this index is the same.
+        retries_share: Option<usize>,
         /// Calls count only once this other fault has been triggered.
         after: Option<FaultId>,
     },

@@ -484,6 +484,7 @@ impl<'a> Trial<'a> {
                 self.judge.workload.has_late_work(),
             ),
             sleeps_when_idle: self.judge.workload.runs[0].has_slept,
+            batch_digest: self.judge.batch_digest(),
             rival_lag: Cell::new(None),
         };
         self.set_up(deployment).await?;

@@ -52,6 +52,8 @@ pub(crate) struct FaultPhase<'a> {
     pub(crate) sleeps_when_idle: bool,
     /// See [`Routine::poll_interval`].
     pub(crate) poll_interval: Duration,
+    /// See [`rehearsal_verdict::judge::test::Judge::batch_digest`].
+    pub(crate) batch_digest: Option<usize>,
     /// Set if the second message of a race was submitted before the hold: how long after the first.
     pub(crate) rival_lag: Cell<Option<Duration>>,
 }
@@ -180,6 +182,7 @@ fn engine_fault(
     let point = Point::Exact {
         except: idle_values.into_iter().flatten().copied().collect(),
         only: None,
+        retries_share: None,
         role: point.process.clone(),
         call: point.call.clone(),
         reply: point.reply,
@@ -252,12 +255,17 @@ impl FaultPhase<'_> {
             return Ok(injected);
         }
         for part in &parts[injected.faults.len()..] {
-            let fault = engine_fault(
+            let mut fault = engine_fault(
                 part,
                 rehearsal.manifest(),
                 &self.deployment.routine(),
                 injected.faults.last().copied(),
             );
+            if let Some(Point::Exact { retries_share, .. }) =
+                fault.as_mut().map(|fault| &mut fault.scope.point)
+            {
+                *retries_share = self.batch_digest;
+            }
             injected
                 .faults
                 .extend(fault.map(|fault| rehearsal.arm(fault)));

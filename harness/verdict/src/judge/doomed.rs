@@ -4,6 +4,8 @@
 //! job writes something after the error that a fault-free run does not have, and leaves no
 //! *intermediate* value: one that it has written itself, and would have replaced.
 
+use std::collections::BTreeSet;
+
 use rehearsal_checker::check::Rule;
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::ids::CallId;
@@ -255,6 +257,20 @@ impl Doomed {
     }
 }
 
+/// Returns the index of the digest that tells the requests of a `batch` apart. The one without IDs is better,
+/// because a retry may have a new token.
+pub(crate) fn distinctive_digest(batch: &[[u64; 2]]) -> Option<usize> {
+    let count = |index: &usize| {
+        batch
+            .iter()
+            .map(|digests| digests[*index])
+            .collect::<BTreeSet<_>>()
+            .len()
+    };
+    let best = [0, 1].into_iter().max_by_key(count);
+    best.filter(|index| count(index) > 1)
+}
+
 /// Drops `message-lost` for a job that cannot succeed, if success is the only one of the manifest's
 /// `terminal_states`. `init` writes such a manifest. The comparison still demands a record of the failure.
 pub(crate) fn excuse_missing_terminal_state(
@@ -432,5 +448,13 @@ mod tests {
         ];
         let writes = Writes::of_job_before(&calls.each_ref(), CallId(5));
         assert_eq!(writes.0, [normalized("update b set x = ?")]);
+    }
+
+    #[test]
+    fn the_requests_of_a_batch_are_told_apart_without_their_ids_if_possible() {
+        assert_eq!(distinctive_digest(&[[1, 7], [2, 8]]), Some(1));
+        assert_eq!(distinctive_digest(&[[1, 7], [2, 7]]), Some(0));
+        assert_eq!(distinctive_digest(&[[1, 7], [1, 7]]), None);
+        assert_eq!(distinctive_digest(&[[1, 7]]), None);
     }
 }

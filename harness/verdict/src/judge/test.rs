@@ -16,7 +16,7 @@ use crate::behavior::workload::Workload;
 use crate::compare::{Comparison, Difference, DifferenceKind, REPLIES, State};
 use crate::judge::classify::{Assessment, Observation};
 use crate::judge::confirm::Shortcut;
-use crate::judge::doomed::{Doomed, Writes, excuse_missing_terminal_state};
+use crate::judge::doomed::{Doomed, Writes, distinctive_digest, excuse_missing_terminal_state};
 use crate::judge::retry_traces::RetryTraces;
 use crate::judge::second_chance::{self, Schedule};
 use crate::judge::standing::{Allowances, Standing};
@@ -581,6 +581,23 @@ impl<'a> Judge<'a> {
             .map(|state| self.workload.compare(state))
             .unwrap_or_default();
         [comparison.differences, comparison.notes].concat()
+    }
+
+    /// Returns which of a request's two digests tells it from the rest of its batch, if the test refuses
+    /// it for good. `None` means that the error hits every later request, because there are no others.
+    pub fn batch_digest(&self) -> Option<usize> {
+        let test = self
+            .test
+            .filter(|test| test.fault == FaultKind::PermanentError)?;
+        let point = test.site.crash_point()?;
+        let calls = self.workload.runs[0]
+            .calls
+            .iter()
+            .map(|answered| &answered.call);
+        let batch = calls.filter(|call| {
+            call.incarnation.role == point.process && point.call.covers(&call.normalized)
+        });
+        distinctive_digest(&batch.map(|call| call.values).collect::<Vec<_>>())
     }
 
     /// Returns whether a process outlives the fault, so that it may be left unable to work

@@ -496,7 +496,7 @@ pub(crate) fn fix(shape: Shape, medium: Medium) -> &'static str {
             "send the same idempotency key on every attempt, and name its header under the route's `idempotency`"
         }
         (NotIdempotent, Medium::Mail) => {
-            "record each mail right after it is sent, and skip it on a retry; a crash in between still repeats one"
+            "give each mail its own job, or record each one as sent and skip it on a retry; a crash can still repeat one"
         }
         (NotIdempotent, Medium::Queue) => {
             "make the job that it enqueues safe to run twice, or give that job a fixed ID"

@@ -470,16 +470,18 @@ impl fmt::Display for HitPoint<'_> {
 /// Returns whether a hit counts toward the `times` of `fault`.
 ///
 /// Only a `Point::Exact` has conditions: the kind of reply must match, the fault in `after` must
-/// have been triggered, and the call's values must pass the filters `only` and `except`.
+/// have been triggered, and the call's values must pass the filters `only`, `except` and `retries_share`.
 fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: &Call) -> bool {
     let has_triggered = |fault| state.journal.fault_counts(fault).triggered > 0;
-    let scope = &state.faults.get(fault).fault.scope;
+    let armed = state.faults.get(fault);
+    let scope = &armed.fault.scope;
     let (
         HitPoint::Exact(_, kind),
         Point::Exact {
             reply,
             except,
             only,
+            retries_share,
             after,
             ..
         },
@@ -489,6 +491,13 @@ fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: 
     };
     // The retry of a write that already took effect can get a different kind of reply.
     let is_retry = matches!(scope.times, Times::From(_)) && has_triggered(fault);
+    match retries_share {
+        Some(index) if is_retry && value_digests(call)[*index] != armed.digests[*index] => {
+            return false;
+        }
+        Some(_) if !is_retry => armed.digests = value_digests(call),
+        _ => {}
+    }
     (kind == *reply || is_retry)
         && after.is_none_or(has_triggered)
         && only.is_none_or(|digest| value_digests(call).contains(&digest))
