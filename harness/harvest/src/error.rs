@@ -10,7 +10,7 @@ use rehearsal_run::Exit;
 #[derive(Debug, thiserror::Error)]
 pub enum HarvestError {
     #[error(
-        "no dependency in the manifest uses Celery, RQ or Dramatiq; for another library, run `rehearse harvest` without a command"
+        "no dependency in the manifest uses Celery, RQ, Dramatiq, Sidekiq or Delayed Job; for another library, run `rehearse harvest` without a command"
     )]
     NoAdapter,
     #[error(

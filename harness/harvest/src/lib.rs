@@ -1,6 +1,6 @@
 //! Collects samples for `rehearse harvest`, so that nobody has to write a workload for each job.
 //!
-//! There are two sources. [`run_tests`] runs an application's test suite with the adapters in `python/`,
+//! There are two sources. [`run_tests`] runs an application's test suite with the adapters in `python/` and `ruby/`,
 //! and [`record_requests`] serves a deployment to a person. Both write to the [`Store`]. After each sample
 //! has been replayed, [`select`] chooses those that are worth exploring. This crate prints nothing.
 

@@ -24,23 +24,29 @@ use crate::selection::most_varied;
 use crate::store::{Store, list, prefix_of};
 
 macro_rules! adapters {
-    ($($name:literal),*) => { &[$(($name, include_str!(concat!("../python/", $name)))),*] };
+    ($($name:literal),*) => { &[$(($name, include_str!(concat!("../", $name)))),*] };
 }
 
 const ADAPTERS: &[(&str, &str)] = adapters![
-    "sitecustomize.py",
-    "rehearse_harvest/__init__.py",
-    "rehearse_harvest/clients.py",
-    "rehearse_harvest/databases.py",
-    "rehearse_harvest/files.py",
-    "rehearse_harvest/hooks.py",
-    "rehearse_harvest/libraries.py",
-    "rehearse_harvest/login.py",
-    "rehearse_harvest/pytest_plugin.py",
-    "rehearse_harvest/reach.py"
+    "python/sitecustomize.py",
+    "python/rehearse_harvest/__init__.py",
+    "python/rehearse_harvest/clients.py",
+    "python/rehearse_harvest/databases.py",
+    "python/rehearse_harvest/files.py",
+    "python/rehearse_harvest/hooks.py",
+    "python/rehearse_harvest/libraries.py",
+    "python/rehearse_harvest/login.py",
+    "python/rehearse_harvest/pytest_plugin.py",
+    "python/rehearse_harvest/reach.py",
+    "ruby/rehearse_harvest.rb",
+    "ruby/rehearse_harvest/files.rb",
+    "ruby/rehearse_harvest/jobs.rb",
+    "ruby/rehearse_harvest/login.rb",
+    "ruby/rehearse_harvest/requests.rb",
+    "ruby/rehearse_harvest/rows.rb"
 ];
-/// The presets that `libraries.py` has an adapter for.
-const LIBRARIES: [&str; 3] = ["celery", "rq", "dramatiq"];
+/// The presets that `libraries.py` or `jobs.rb` has an adapter for.
+const LIBRARIES: [&str; 5] = ["celery", "rq", "dramatiq", "sidekiq", "delayed-job"];
 
 /// A call of a job, or a request, as an adapter saves it.
 #[derive(Deserialize)]
@@ -87,7 +93,20 @@ pub async fn run_tests(
     suite
         .args(&command[1..])
         .env("REHEARSE_HARVEST", settings.to_string())
-        .env("PYTHONPATH", prepend("PYTHONPATH", directory.into(), ":"))
+        .env(
+            "PYTHONPATH",
+            prepend("PYTHONPATH", directory.join("python").into(), ":"),
+        )
+        .env(
+            "RUBYLIB",
+            prepend("RUBYLIB", directory.join("ruby").into(), ":"),
+        )
+        .env(
+            "RUBYOPT",
+            prepend("RUBYOPT", "-rrehearse_harvest".into(), " "),
+        )
+        // Spring would run the tests in a process that has started without the adapter.
+        .env("DISABLE_SPRING", "1")
         .env(
             "PYTEST_PLUGINS",
             prepend(
@@ -159,10 +178,11 @@ fn settings(manifest: &Manifest) -> Option<Value> {
 }
 
 fn install(directory: &Path) -> io::Result<()> {
-    fs::create_dir_all(directory.join("rehearse_harvest"))?;
-    ADAPTERS
-        .iter()
-        .try_for_each(|(name, text)| fs::write(directory.join(name), text))
+    ADAPTERS.iter().try_for_each(|(name, text)| {
+        let path = directory.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(directory))?;
+        fs::write(path, text)
+    })
 }
 
 fn prepend(variable: &str, mut item: OsString, separator: &str) -> OsString {

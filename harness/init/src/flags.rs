@@ -1,6 +1,7 @@
 //! Adds the dependencies, processes and `prepare` commands that command-line options describe.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use rehearsal_core::env_file::parse_env_file;
 
@@ -130,7 +131,11 @@ pub(super) fn add_processes(
 }
 
 /// Adds each `--prepare`, which gets the image and the variables of the worker. Turns on the cache.
-pub(super) fn add_prepare(draft: &mut Draft, options: &Options) -> Result<(), InitError> {
+pub(super) fn add_prepare(
+    draft: &mut Draft,
+    options: &Options,
+    root: &Path,
+) -> Result<(), InitError> {
     for line in &options.prepare {
         draft
             .prepare
@@ -140,6 +145,25 @@ pub(super) fn add_prepare(draft: &mut Draft, options: &Options) -> Result<(), In
         return Ok(());
     }
     for command in &mut draft.prepare {
+        // Rails before 7.1 loads its schema and its seeds only if it has to create the database.
+        if let Some(index) = command.args.iter().position(|word| word == "db:prepare") {
+            let has_schema = ["db/schema.rb", "db/structure.sql"]
+                .iter()
+                .any(|file| root.join(file).exists());
+            let tasks = [
+                if has_schema {
+                    "db:schema:load"
+                } else {
+                    "db:migrate"
+                },
+                "db:seed",
+            ];
+            command.args.splice(index..=index, tasks.map(str::to_owned));
+            draft.notes.insert(format!(
+                "`db:prepare` has become `{}`, because the database exists already and is empty",
+                tasks.join(" ")
+            ));
+        }
         // No process is running yet.
         let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
         command.environment.retain(|name, value| {

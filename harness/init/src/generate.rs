@@ -114,7 +114,7 @@ pub fn generate(
     flags::add_dependencies(&mut draft, options)?;
     flags::add_processes(&mut draft, options, &flags::environment(options, env)?)?;
     library::assign(&mut draft, options.uses.as_deref())?;
-    flags::add_prepare(&mut draft, options)?;
+    flags::add_prepare(&mut draft, options, root)?;
     match &options.submit_command {
         Some(line) => draft.submit = submit::command(&draft, flags::split(line)?),
         None => submit::add(&mut draft, options.submit.as_deref(), &options.header)?,

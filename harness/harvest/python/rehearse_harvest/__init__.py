@@ -88,7 +88,8 @@ def begin(name):
     # An import of ours could run before the application has configured a framework, so we wait for its own.
     adapters = {module: install for module, install in ADAPTERS.items() if module in sys.modules}
     library = hooks.SETTINGS["library"]
-    adapters[library] = lambda: libraries.ADAPTERS[library](on_job)
+    if library in libraries.ADAPTERS:
+        adapters[library] = lambda: libraries.ADAPTERS[library](on_job)
     for module in adapters.keys() - installed:
         installed.add(module)
         with hooks.reporting(f"observe {module}"):

@@ -3,13 +3,17 @@ commands: ["jobs:work", delayed_job]
 queue_arguments: [--queue, --queues]
 default_queue: jobs
 postgres:
-  job_name: &name '(?s)(?:^.*job_class: |!ruby/(?:object|struct):)([\w:]+)'
+  # For a mail, the first argument is the mailer.
+  job_name: &name '(?s)(?:^.*job_class: ActionMailer::.*?arguments:\\n *- |^.*job_class: |!ruby/(?:object|struct):)([\w:]+)'
   queues:
     "{queue}":
       table: delayed_jobs
       waiting: locked_at is null and failed_at is null
       in_flight: locked_at is not null and failed_at is null
       due: run_at <= now() at time zone 'utc'
+      insert: >-
+        insert into delayed_jobs (handler, run_at, created_at, updated_at)
+        select $1, utc, utc, utc from timezone('utc', now()) as utc returning id
       # This stands in for `max_run_time`, which is four hours by default.
       expire: update delayed_jobs set locked_at = null, locked_by = null where id = $1::bigint
       dead_letter: failed
@@ -23,6 +27,9 @@ mysql:
       waiting: locked_at is null and failed_at is null
       in_flight: locked_at is not null and failed_at is null
       due: run_at <= utc_timestamp(6)
+      insert: >-
+        insert into delayed_jobs (handler, run_at, created_at, updated_at)
+        values (?, utc_timestamp(), utc_timestamp(), utc_timestamp())
       expire: update delayed_jobs set locked_at = null, locked_by = null where id = ?
       dead_letter: failed
     failed: { table: delayed_jobs, waiting: failed_at is not null }

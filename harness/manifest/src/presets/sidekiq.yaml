@@ -5,8 +5,9 @@ commands: [sidekiq]
 queue_arguments: [-q, --queue]
 default_queue: default
 redis:
-  # Active Job has one class for all jobs, and names the real one in `wrapped`.
-  job_name: '(?:^.*"wrapped"|"class"):"([^"]+)"'
+  # Active Job has one class for all jobs, and names the real one in `wrapped`. For a mail, the first argument
+  # is the mailer.
+  job_name: '(?:^.*"job_class":"ActionMailer::.*?"arguments":\[|^.*"wrapped":|"class":)"([^"]+)"'
   queues:
     "{queue}": { list: "queue:{queue}", dead_letter: dead }
     dead: { sorted_set: dead }
