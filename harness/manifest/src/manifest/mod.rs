@@ -559,7 +559,7 @@ impl Manifest {
                 let prefix = prefix.unwrap_or_default();
                 format!("they match `uses: {}`{prefix}", other.preset.name)
             }
-            None => "if the system uses another library, replace `uses` with `queues`".to_owned(),
+            None => library.preset.version_advice(),
         };
         Some(format!(
             "no call to `{dependency}` has matched {place}; {fix}"

@@ -1,4 +1,5 @@
 library: aio-pika
+versions: "10"
 packages: [aio-pika]
 default_queue: jobs
 amqp:

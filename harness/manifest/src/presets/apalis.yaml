@@ -1,5 +1,6 @@
 # apalis-postgres 1. All of its queues are in one table, and each has one type of job.
 library: apalis
+versions: "1"
 default_queue: jobs
 is_concurrent: true
 postgres:

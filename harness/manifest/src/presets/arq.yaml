@@ -1,4 +1,5 @@
 library: arq
+versions: "0.26 and later"
 commands: [arq]
 default_queue: queue
 redis:

@@ -1,5 +1,6 @@
 # Each priority is a queue of its own. A periodic task is not enqueued until it is due.
 library: asynq
+versions: "0.26"
 default_queue: default
 is_concurrent: true
 redis:

@@ -1,4 +1,5 @@
 library: Bull
+versions: "4"
 default_queue: default
 is_concurrent: true
 redis:

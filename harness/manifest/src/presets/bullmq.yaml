@@ -1,4 +1,5 @@
 library: BullMQ
+versions: "5 and 6"
 default_queue: default
 is_concurrent: true
 redis:

@@ -1,4 +1,5 @@
 library: Celery
+versions: "5"
 commands: [celery]
 queue_arguments: [-Q, --queues]
 has_registry: true

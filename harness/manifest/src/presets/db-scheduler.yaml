@@ -1,4 +1,5 @@
 library: db-scheduler
+versions: "16"
 default_queue: tasks
 is_concurrent: true
 postgres:

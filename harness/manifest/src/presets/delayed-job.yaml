@@ -1,4 +1,5 @@
 library: delayed_job
+versions: "4.1"
 commands: ["jobs:work", delayed_job]
 queue_arguments: [--queue, --queues]
 default_queue: jobs

@@ -1,11 +1,17 @@
 # The queue's name is the name of the cluster.
 library: Django Q2
+versions: "1"
 commands: [qcluster]
 default_queue: default
 postgres:
   default_queue: jobs
   queues:
-    "{queue}": { table: django_q_ormq, waiting: lock <= now(), in_flight: lock > now(), claim: lock }
+    "{queue}":
+      table: django_q_ormq
+      waiting: lock <= now()
+      in_flight: lock > now()
+      claim: lock
+      expire: update django_q_ormq set lock = now() where id = $1::bigint
   bookkeeping: [django_q_task.attempt_count]
   signs: [django_q_ormq]
   recovery: 60s

@@ -1,4 +1,5 @@
 library: Dramatiq
+versions: "2"
 commands: [dramatiq]
 queue_arguments: [-Q..., --queues...]
 has_registry: true

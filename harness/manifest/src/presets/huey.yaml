@@ -1,5 +1,6 @@
 # The queue's name is the name of the `Huey` instance. huey deletes a task when it delivers it.
 library: huey
+versions: "2.5 and 3"
 commands: [huey_consumer, huey_consumer.py, run_huey]
 default_queue: huey
 redis:

@@ -1,4 +1,5 @@
 library: JobRunr
+versions: "9"
 default_queue: jobs
 is_concurrent: true
 postgres:

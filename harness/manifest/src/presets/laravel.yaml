@@ -1,4 +1,5 @@
 library: Laravel
+versions: "8"
 commands: ["queue:work", "queue:listen", artisan horizon]
 queue_arguments: [--queue]
 default_queue: default
@@ -6,7 +7,13 @@ redis:
   default_prefix: ""
   job_name: &name '"displayName\\?":\\?"([^"]*\w)'
   queues:
-    "{queue}": { list: "{prefix}queues:{queue}", processing: "{prefix}queues:{queue}:reserved" }
+    "{queue}":
+      list: "{prefix}queues:{queue}"
+      processing: "{prefix}queues:{queue}:reserved"
+      expire: |
+        redis.call('ZREM', key, member)
+        redis.call('RPUSH', '{prefix}queues:{queue}', member)
+        redis.call('RPUSH', '{prefix}queues:{queue}:notify', 1)
     "{queue}-delayed": { sorted_set: "{prefix}queues:{queue}:delayed" }
   bookkeeping: ["{prefix}queues:{queue}:notify"]
   signs: [" {prefix}queues:"]

@@ -51,7 +51,6 @@ static BUILT_IN: LazyLock<Vec<Preset>> = LazyLock::new(|| {
         "jobrunr",
         "laravel",
         "pg-boss",
-        "pgmq",
         "pgqueuer",
         "procrastinate",
         "pyqs",
@@ -62,7 +61,6 @@ static BUILT_IN: LazyLock<Vec<Preset>> = LazyLock::new(|| {
         "spring-amqp",
         "sqs-consumer",
         "sqs-workers",
-        "symfony-messenger",
         "taskiq"
     ];
     let parse = |(name, text)| Preset::parse(name, text).expect("built-in presets are valid");
@@ -78,6 +76,8 @@ pub struct Preset {
     pub name: String,
     /// The library's name, for messages.
     pub library: String,
+    /// The versions that the preset is written for, such as `3 and 4`.
+    pub versions: Option<String>,
     /// The words that show that a command line starts one of the library's workers.
     #[serde(default)]
     pub commands: Vec<String>,
@@ -360,6 +360,16 @@ impl Preset {
         ];
         let all = all.into_iter();
         all.filter_map(|(protocol, transport)| Some((protocol, transport.as_ref()?)))
+    }
+
+    /// Says what to do if the library's calls or tables are not those that the preset expects.
+    pub fn version_advice(&self) -> String {
+        let Self { name, library, .. } = self;
+        let versions = self.versions.as_deref().unwrap_or("of another version");
+        format!(
+            "the preset `{name}` is for {library} {versions}; for another version or library, replace `uses` \
+             with `queues` (docs/reference/queues.md)"
+        )
     }
 
     /// Returns the protocols over which the library can work, such as `redis`.

@@ -1,5 +1,6 @@
 # pg-boss 10 to 12, with its default schema. All of its queues are in one partitioned table.
 library: pg-boss
+versions: "10 to 12"
 default_queue: jobs
 is_concurrent: true
 postgres:

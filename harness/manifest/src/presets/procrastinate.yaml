@@ -1,5 +1,6 @@
 # Procrastinate 3, with its default schema. It does not retry the job of a dead worker by itself.
 library: Procrastinate
+versions: "3"
 commands: [procrastinate]
 queue_arguments: [-q, --queues]
 default_queue: jobs
@@ -13,7 +14,8 @@ postgres:
       waiting: status = 'todo'
       in_flight: status = 'doing'
       due: scheduled_at is null or scheduled_at <= now()
-      claim: worker_id || ' ' || attempts
+      # Every retry counts an attempt. The column `worker_id` came only with 3.1.
+      claim: attempts
       calls: procrastinate_
       dead_letter: failed
     failed: { table: procrastinate_jobs, where: *own, waiting: status = 'failed' }

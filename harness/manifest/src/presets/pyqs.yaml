@@ -1,4 +1,5 @@
 library: PyQS
+versions: "1"
 commands: [pyqs]
 default_queue: jobs
 sqs:

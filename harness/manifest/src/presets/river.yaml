@@ -1,5 +1,6 @@
 # All of River's queues and priorities share one table.
 library: River
+versions: "0.51"
 default_queue: jobs
 is_concurrent: true
 postgres:

@@ -1,5 +1,6 @@
 # RQ does not run the job of a dead worker again, unless the job has retries left.
 library: RQ
+versions: "2 and 3"
 commands: [rq worker, rqworker]
 queue_arguments: ["..."]
 default_queue: default

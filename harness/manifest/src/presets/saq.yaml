@@ -1,4 +1,5 @@
 library: SAQ
+versions: "0.26"
 commands: [saq]
 default_queue: default
 is_concurrent: true

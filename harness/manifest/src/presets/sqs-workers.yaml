@@ -1,4 +1,5 @@
 library: sqs-workers
+versions: "0.7"
 packages: [sqs-workers]
 default_queue: jobs
 sqs:

@@ -1,5 +1,6 @@
 # This describes `RedisStreamBroker`. For `ListQueueBroker`, declare a `list` instead.
 library: taskiq
+versions: "0.12 and 0.13"
 commands: [taskiq worker]
 default_queue: taskiq
 redis:

@@ -29,7 +29,14 @@ fn commands(texts: &[&str]) -> Vec<Signature> {
 
 #[test]
 fn every_built_in_preset_gives_a_valid_manifest() {
+    let docs = include_str!("../../../../docs/reference/presets.md");
     for preset in built_in() {
+        let row = format!(
+            "| `{}` | {} |",
+            preset.name,
+            preset.versions.as_ref().unwrap()
+        );
+        assert!(docs.contains(&row), "{row}");
         for protocol in preset.protocols() {
             let manifest = parse(&format!("protocol: {protocol}, uses: {}", preset.name));
             assert!(manifest.dependencies[0].preset.is_some());

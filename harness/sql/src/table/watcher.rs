@@ -58,6 +58,8 @@ pub struct TableWatcher {
     /// The roles that consume each queue, according to the manifest.
     consumers: HashMap<String, BTreeSet<RoleName>>,
     tables: Option<Box<dyn QueueTables>>,
+    /// What to do if the database rejects the queries of a preset.
+    advice: Option<String>,
     /// The calls that may be changing the tables. A call is added when it is forwarded, and removed
     /// after the scan that follows its reply. Each comes with what its transaction inserts.
     in_flight: Mutex<HashMap<CallId, Insertion>>,
@@ -158,9 +160,12 @@ impl TableWatcher {
                     .insert(role.clone());
             }
         }
-        let config = &manifest.dependencies[context.name].config;
+        let dependency = &manifest.dependencies[context.name];
         Self {
-            queues: config.downcast::<SqlConfig>().queues.clone(),
+            queues: dependency.config.downcast::<SqlConfig>().queues.clone(),
+            advice: dependency
+                .library()
+                .map(|library| library.preset.version_advice()),
             consumers,
             tables: Some(tables),
             ..Self::default()
@@ -629,7 +634,8 @@ impl TableWatcher {
     ) -> Result<(), TableError> {
         mirror.prepare_scan(queue, rows);
         let scan = tokio::time::timeout(SCAN_TIMEOUT, self.tables()?.scan(queue, mirror)).await;
-        let scan = scan.map_err(|_| TableError::Other("the query timed out".to_owned()))??;
+        let scan = scan.map_err(|_| TableError::Other("the query timed out".to_owned()))?;
+        let scan = scan.map_err(|error| self.with_advice(error))?;
         self.apply_scan(name, scan, mirror);
         Ok(())
     }
@@ -676,9 +682,19 @@ impl TableWatcher {
 
     async fn try_counts(&self, queue: &str) -> Result<(i64, i64, i64), TableError> {
         self.rescan().await?;
-        match self.queues.get(queue) {
-            Some(queue) => self.tables()?.counts(queue).await,
-            None => Ok((0, 0, 0)),
+        let Some(queue) = self.queues.get(queue) else {
+            return Ok((0, 0, 0));
+        };
+        let counts = self.tables()?.counts(queue).await;
+        counts.map_err(|error| self.with_advice(error))
+    }
+
+    fn with_advice(&self, error: TableError) -> TableError {
+        match (error, &self.advice) {
+            (TableError::Other(text), Some(advice)) => {
+                TableError::Other(format!("{text}; {advice}"))
+            }
+            (error, _) => error,
         }
     }
 
