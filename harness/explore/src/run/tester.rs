@@ -216,6 +216,7 @@ impl Tester {
         // Only a failure is confirmed on fresh processes, and only in a run that takes shortcuts.
         let can_reuse = context.request.reuse
             && context.stride == Stride::Fast
+            && !test.fault.is_system_wide()
             && test
                 .site
                 .crash_point()

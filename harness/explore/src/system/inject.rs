@@ -161,7 +161,7 @@ fn engine_fault(
         ),
         FaultKind::Duplicated => Effect::Duplicate,
         FaultKind::KillChild => Effect::KillChild,
-        FaultKind::BadMessage | FaultKind::CancelConsumer => return None,
+        FaultKind::BadMessage | FaultKind::CancelConsumer | FaultKind::Reordered => return None,
         // Nothing could release a hold, because a test gets its deployment only once that is ready.
         FaultKind::Race if part.races_at_startup() => Effect::Delay(STARTUP_HOLD),
         FaultKind::Redelivered
@@ -235,6 +235,10 @@ impl FaultPhase<'_> {
             injected.shortfall =
                 (count == 0).then(|| "no process had subscribed to a queue".to_owned());
             injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
+        }
+        if test.fault == FaultKind::Reordered {
+            injected.rejection = self.submit_newer_first().await?;
             return Ok(injected);
         }
         let Site::Call(point) = &test.site else {
@@ -410,6 +414,17 @@ impl FaultPhase<'_> {
             rejection = rejection.or(self.deployment.submit(number).await?);
         }
         Ok(rejection)
+    }
+
+    async fn submit_newer_first(&self) -> Result<Option<Rejection>, RehearsalError> {
+        let rejection = self.deployment.submit(2).await?;
+        // A worker may put the newer message back until the older one has come, so it can stay pending.
+        let has_run = async |pending: &[Reason], quiet| {
+            let is_waiting = |reason: &Reason| matches!(reason, Reason::Queue { visible: 1.., .. });
+            Ok(quiet >= self.pace.message_pause() && !pending.iter().any(is_waiting))
+        };
+        self.deployment.watch(has_run).await?;
+        Ok(rejection.or(self.deployment.submit(1).await?))
     }
 
     async fn restart_around_workload(

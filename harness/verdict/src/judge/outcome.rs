@@ -113,6 +113,7 @@ fn next_faults(behavior: &Behavior, test: &TestCase, recovery: &Trace) -> Vec<(b
         && !test.races_its_repeat()
         && !test.races_its_job
         && !test.fault.dooms_job()
+        && !test.fault.is_system_wide()
         && test
             .site
             .crash_point()

@@ -46,6 +46,9 @@ pub(crate) struct Allowances<'a> {
     /// The held call, if it has changed anything.
     pub(crate) held_write: Option<NormalizedCall>,
     pub(crate) traces: Option<RetryTraces<'a>>,
+    /// If two messages are reordered: the update of the older one. Only the order of submission is then
+    /// correct, and only the columns of this update count.
+    pub(crate) late_write: Option<&'a NormalizedCall>,
 }
 
 impl Allowances<'_> {
@@ -164,6 +167,11 @@ impl<'a> Standing<'a> {
     /// Compares `state` and applies the allowances, but ignores the waits. A state that equals
     /// the alternative is correct too.
     fn compare_as_is(&self, state: &State) -> Comparison {
+        if let Some(write) = self.allowances.late_write {
+            let mut comparison = self.workload.expected()[0].compare(state);
+            keep_overwrites(&mut comparison.differences, Some(write));
+            return comparison;
+        }
         let mut comparison = self.workload.compare(state);
         if let Some(other) = self.alternative.map(|expected| expected.compare(state))
             && other.differences.is_empty()

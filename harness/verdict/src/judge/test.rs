@@ -22,7 +22,7 @@ use crate::judge::second_chance::{self, Schedule};
 use crate::judge::standing::{Allowances, Standing};
 use crate::judge::warm;
 use crate::model::error::JudgeError;
-use crate::model::fault_kind::FaultKind;
+use crate::model::fault_kind::{FaultClass, FaultKind};
 use crate::model::flow::{Event, Flow, FlowCall};
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, ReasonId, SecondChance};
@@ -516,6 +516,10 @@ impl<'a> Judge<'a> {
                 .filter(|held| held.kind != ReplyKind::Empty)
                 .map(|held| (*held.call.normalized).clone()),
             traces,
+            late_write: self
+                .test
+                .filter(|test| test.fault == FaultKind::Reordered)
+                .and_then(|test| Some(&self.flow.target(test)?.call)),
         }
     }
 
@@ -605,7 +609,7 @@ impl<'a> Judge<'a> {
     pub fn needs_follow_up(&self, is_forced: bool) -> bool {
         // A race has a second message already.
         let test = self.test.filter(|test| {
-            !test.every && test.fault != FaultKind::Race && !test.awaits_acknowledgment
+            !test.every && test.fault.class() != FaultClass::Race && !test.awaits_acknowledgment
         });
         test.is_some_and(|test| {
             // A second copy of a sample works on the same rows, and so shows little.
@@ -618,8 +622,10 @@ impl<'a> Judge<'a> {
     /// Returns whether the test is a race in which no call fails and no process dies. No process
     /// then has a reason to retry later, and a key that expires is not a lease on abandoned work.
     pub fn only_holds_calls(&self) -> bool {
-        self.test
-            .is_some_and(|test| test.parts().all(|part| part.fault == FaultKind::Race))
+        self.test.is_some_and(|test| {
+            test.parts()
+                .all(|part| part.fault.class() == FaultClass::Race)
+        })
     }
 
     /// Returns whether processes that have run another test have acted like fresh ones until their fault.

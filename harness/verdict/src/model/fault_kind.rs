@@ -46,6 +46,8 @@ pub enum FaultKind {
     CancelConsumer,
     /// A Kafka group asks the process for its partitions during a job, and gives them to another instance.
     Rebalance,
+    /// Two messages that write the same row are delivered in the opposite order.
+    Reordered,
 }
 
 /// What a fault means to a job. A fix usually covers a whole class, and timing can decide which of its
@@ -114,13 +116,13 @@ impl FaultKind {
             Self::Duplicated | Self::Redelivered | Self::Paused | Self::Rebalance => {
                 FaultClass::Repeat
             }
-            Self::Race => FaultClass::Race,
+            Self::Race | Self::Reordered => FaultClass::Race,
             Self::Hang => FaultClass::Hang,
         }
     }
 
     /// All kinds, in the order in which reports list them.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Kill,
         Self::Terminate,
         Self::LostRequest,
@@ -139,10 +141,11 @@ impl FaultKind {
         Self::KillChild,
         Self::CancelConsumer,
         Self::Rebalance,
+        Self::Reordered,
     ];
 
     /// The faults that cause most of the bugs that teams report.
-    pub const DEFAULT: [Self; 7] = [
+    pub const DEFAULT: [Self; 8] = [
         Self::Kill,
         Self::LostReply,
         Self::Rejected,
@@ -150,6 +153,7 @@ impl FaultKind {
         Self::Race,
         Self::Hang,
         Self::PermanentError,
+        Self::Reordered,
     ];
 
     /// Returns the default faults. `every` is whether each is to be injected on every attempt.
@@ -180,6 +184,7 @@ impl FaultKind {
             Self::CancelConsumer => "cancel-consumer",
             Self::Paused => "paused",
             Self::Rebalance => "rebalance",
+            Self::Reordered => "reordered",
         }
     }
 
@@ -231,10 +236,18 @@ impl FaultKind {
             )
     }
 
+    /// Returns whether the fault has a few tests for the whole system, and not one for each call.
+    pub fn is_system_wide(self) -> bool {
+        self == Self::Reordered
+    }
+
     /// Returns whether `faults` are the default ones, perhaps with some more. Adding a fault must not
     /// change where the others are injected, but `all` asks for every test.
     pub(crate) fn extend_default(faults: &[Self]) -> bool {
-        let include = |wanted: &[Self]| wanted.iter().all(|fault| faults.contains(fault));
+        let include = |wanted: &[Self]| {
+            let mut at_calls = wanted.iter().filter(|fault| !fault.is_system_wide());
+            at_calls.all(|fault| faults.contains(fault))
+        };
         include(&Self::DEFAULT) && !include(&Self::ALL)
     }
 }

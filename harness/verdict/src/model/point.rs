@@ -10,7 +10,7 @@ use rehearsal_core::text::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::model::fault_kind::FaultKind;
+use crate::model::fault_kind::{FaultClass, FaultKind};
 
 /// The moment just before or after a call. Its identity contains no message ID or other literal,
 /// so it is the same in every rehearsal and on every machine.
@@ -249,7 +249,7 @@ impl TestCase {
             kind: self.kind.clone(),
             messages: self.messages,
             against: self.against.clone(),
-            is_race: (self.fault == FaultKind::Race || self.awaits_acknowledgment)
+            is_race: (self.fault.class() == FaultClass::Race || self.awaits_acknowledgment)
                 && self.messages > 1,
         }
     }

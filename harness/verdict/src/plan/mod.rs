@@ -7,6 +7,7 @@
 mod overtaken;
 pub(crate) mod race;
 pub mod selection;
+mod system_wide;
 pub(crate) mod uncompared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,6 +105,10 @@ impl TestPlan {
                 found.extend(match fault {
                     FaultKind::Race if !request.every => {
                         planner.races(&traces[&load], flow, &flows, &mut coverage.gaps)
+                    }
+                    _ if fault.is_system_wide() && !request.every => {
+                        coverage.gaps.push(Gap::NotApplicable(*fault));
+                        planner.system_wide(&traces[&load].first_message, flow, &flows)
                     }
                     _ => planner.tests(&traces[&load], &idle, &mut coverage.gaps),
                 });

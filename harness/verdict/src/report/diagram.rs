@@ -207,6 +207,7 @@ fn describe(test: &TestCase) -> String {
         FaultKind::KillChild => "a child is killed".to_owned(),
         FaultKind::Rebalance => "the group rebalances".to_owned(),
         FaultKind::CancelConsumer => "the consumer is canceled".to_owned(),
+        FaultKind::Reordered => "gets the newer message first".to_owned(),
         FaultKind::Hang => format!("{call} gets no reply"),
         FaultKind::BadMessage => format!("gets a message {}", test.location),
         FaultKind::LostRequest

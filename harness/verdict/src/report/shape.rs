@@ -249,7 +249,10 @@ impl<'a, 'w> Suspects<'a, 'w> {
         // In these tests, the calls next to the fault are not the ones that did the damage.
         if window.key.kind == Mark::Inconclusive
             || example.follow_up == Some(FollowUp::Failed)
-            || window.trigger.fault == FaultKind::Restart
+            || matches!(
+                window.trigger.fault,
+                FaultKind::Restart | FaultKind::Reordered
+            )
         {
             return None;
         }

@@ -32,6 +32,8 @@ pub enum Warning {
     Litter,
     /// A column keeps an earlier time instead of the current one, and no statement filters on it.
     StaleTime,
+    /// An older message overwrites a newer one, on a queue that promises no order.
+    Order,
 }
 
 impl fmt::Display for Warning {
@@ -46,6 +48,9 @@ impl fmt::Display for Warning {
             Self::ClientKnows => "the client got an error, and nothing is half done",
             Self::Litter => "no record refers to the extra file",
             Self::StaleTime => "an earlier time remains, and no statement filters on it",
+            Self::Order => {
+                "the queue promises no order; if order matters, let a version reject older writes"
+            }
         })
     }
 }
@@ -92,6 +97,9 @@ pub(super) fn find(
     let all = |fits: &dyn Fn(&Difference) -> bool| {
         !own.is_empty() && own.iter().all(|difference| fits(difference))
     };
+    if outcome.test.fault == FaultKind::Reordered {
+        return Some(Warning::Order);
+    }
     if let Some(SecondChance::RepairedByNextRun(period)) = outcome.second_chance {
         return Some(Warning::Repaired(period));
     }
@@ -211,6 +219,13 @@ mod tests {
             .reasons
             .push(MarkReason::new(ReasonId::BlockedQueue, ""));
         assert_eq!(plain(&blocked), [None, None]);
+    }
+
+    #[test]
+    fn damage_from_the_order_of_delivery_is_a_warning() {
+        let mut reordered = outcome(FaultKind::Reordered, "take", &[(Missing, "a")]);
+        reordered.differences = vec![status("builds", "blocked")];
+        assert_eq!(plain(&reordered), [Some(Warning::Order)]);
     }
 
     #[test]

@@ -108,6 +108,7 @@ fn describe_trigger(test: &TestCase) -> String {
         FaultKind::Duplicated => "after a repeated call".to_owned(),
         FaultKind::Redelivered | FaultKind::Paused => "on a second delivery".to_owned(),
         FaultKind::Rebalance => "after a rebalance".to_owned(),
+        FaultKind::Reordered => format!("if it is delivered after {}", newer_message(test)),
         FaultKind::Race if test.races_at_startup() => "in a race at startup".to_owned(),
         FaultKind::Race if test.races_its_job => "in a race with its job".to_owned(),
         FaultKind::Race => match &test.against {
@@ -120,6 +121,13 @@ fn describe_trigger(test: &TestCase) -> String {
         None if test.every => fault + " on every attempt",
         None => fault,
     }
+}
+
+fn newer_message(test: &TestCase) -> String {
+    format!(
+        "the newer `{}`",
+        test.against.as_deref().unwrap_or("message")
+    )
 }
 
 /// Describes the faults of the example with the calls of its window.
@@ -332,6 +340,10 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
         }
         FaultKind::Rebalance => format!("the group rebalances while `{process}` is at {call}"),
         FaultKind::CancelConsumer => format!("`{dependency}` cancels its consumers"),
+        FaultKind::Reordered => format!(
+            "{} is delivered first, and then {call} overwrites it",
+            newer_message(test)
+        ),
         FaultKind::Hang => format!("`{process}` never gets a reply to {call}"),
         FaultKind::PermanentError => format!("`{process}` gets a permanent error from {call}"),
         FaultKind::BadMessage => format!("`{process}` gets a message {location}"),

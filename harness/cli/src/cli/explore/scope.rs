@@ -21,8 +21,8 @@ const DEFAULT_FAULTS: &str = "default";
 pub(super) struct ScopeArguments {
     /// Faults to inject, separated by commas
     ///
-    /// `default` is kill, lost-reply, rejected, redelivered, race, hang and permanent-error. `all`
-    /// adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
+    /// `default` is kill, lost-reply, rejected, redelivered, race, hang, permanent-error and
+    /// reordered. `all` adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
     /// bad-message, kill-child, cancel-consumer and rebalance.
     #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',')]
     fault: Vec<String>,
