@@ -1069,12 +1069,17 @@ impl Rehearsal {
 
     /// Injects a fault into the running deployment. The fault is active immediately unless it has a
     /// trigger.
-    pub async fn inject(&mut self, fault: Fault) {
+    pub async fn inject(&self, fault: Fault) {
         self.coordinator.faults().inject(fault).await;
     }
 
+    /// With `true`, a process that exits stays down until this method is called with `false`.
+    pub fn suspend_restarts(&self, is_suspended: bool) {
+        self.processes.suspend_restarts(is_suspended);
+    }
+
     /// Ends every outage of a dependency and returns how many there were.
-    pub async fn end_outages(&mut self, dependency: &DependencyName) -> usize {
+    pub async fn end_outages(&self, dependency: &DependencyName) -> usize {
         self.coordinator
             .faults()
             .end_outages(Some(dependency))

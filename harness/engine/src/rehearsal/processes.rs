@@ -54,6 +54,10 @@ use super::snapshot_choice::SnapshotChoice;
 use super::tracking::lifecycles::Lifecycle;
 use super::wiring::Wiring;
 
+/// This much of a restart delay passes in real time, so that a step of the clock cannot multiply a short one.
+const REAL_RESTART_DELAY: Duration = Duration::from_secs(1);
+const RESTART_POLL: Duration = Duration::from_millis(10);
+
 /// All processes of one rehearsal.
 #[derive(Clone)]
 pub(super) struct Processes(Arc<ProcessesInner>);
@@ -67,6 +71,7 @@ struct ProcessesInner {
     real_time: bool,
     /// Whether processes are killed between two tests. Their messages must not go to the other processes.
     is_between_tests: AtomicBool,
+    are_restarts_suspended: AtomicBool,
     /// The instances that start at the first connection to their role.
     on_demand: Mutex<BTreeSet<(RoleName, u32)>>,
     /// The roles that have started in that way.
@@ -112,6 +117,7 @@ impl Processes {
             logs: Mutex::new(logs),
             real_time,
             is_between_tests: AtomicBool::new(false),
+            are_restarts_suspended: AtomicBool::new(false),
             on_demand: Mutex::default(),
             demanded: Mutex::default(),
             has_steps: !plan.is_surveyed(),
@@ -212,6 +218,7 @@ impl Processes {
                     role: role.clone(),
                     instance,
                     should_run: watch::Sender::new(true),
+                    restarts_at: Mutex::default(),
                     state: watch::Sender::new(SlotState::Starting),
                     current: watch::Sender::new(None),
                     placement: Mutex::default(),
@@ -467,14 +474,32 @@ impl Processes {
     pub(super) fn starting(&self) -> Vec<String> {
         locked(&self.0.slots)
             .values()
-            .filter(|slot| match *slot.state.borrow() {
-                // Even without a restart, the in-flight messages have yet to be requeued.
-                SlotState::Exiting => true,
-                SlotState::Starting | SlotState::Down => *slot.should_run.borrow(),
-                SlotState::Up | SlotState::Failed(_) => false,
-            })
+            .filter(|slot| slot.is_starting())
             .map(|slot| slot.name())
             .collect()
+    }
+
+    /// Returns whether an instance is [starting](Self::starting), so that time cannot be skipped. Most of a
+    /// restart delay can be.
+    pub(super) fn need_real_time(&self) -> bool {
+        locked(&self.0.slots)
+            .values()
+            .any(|slot| slot.is_starting() && !self.waits_to_restart(slot, REAL_RESTART_DELAY))
+    }
+
+    /// Returns whether `slot` has to wait for its restart for longer than `margin`.
+    fn waits_to_restart(&self, slot: &Slot, margin: Duration) -> bool {
+        locked(&slot.restarts_at).is_some_and(|at| {
+            self.0.are_restarts_suspended.load(Ordering::Relaxed)
+                || self.0.dependencies.time.now() + margin < at
+        })
+    }
+
+    /// See [`Rehearsal::suspend_restarts`](super::Rehearsal::suspend_restarts).
+    pub(super) fn suspend_restarts(&self, is_suspended: bool) {
+        self.0
+            .are_restarts_suspended
+            .store(is_suspended, Ordering::Relaxed);
     }
 
     /// Returns the error that made a supervisor stop restarting its instance, if there is one.
@@ -717,10 +742,18 @@ impl Processes {
                 return self.give_up(&slot, crash_loop);
             }
             if let Restart::After(pause) = process.restart {
+                *locked(&slot.restarts_at) = Some(self.0.dependencies.time.now() + pause);
+                let delay = async {
+                    // The clock can jump, and wakes none of the harness's timers.
+                    while self.waits_to_restart(&slot, Duration::ZERO) {
+                        tokio::time::sleep(RESTART_POLL).await;
+                    }
+                };
                 tokio::select! {
                     _ = should_run.wait_for(|should_run| !*should_run) => {}
-                    () = tokio::time::sleep(pause) => {}
+                    () = delay => {}
                 }
+                *locked(&slot.restarts_at) = None;
             }
         }
     }

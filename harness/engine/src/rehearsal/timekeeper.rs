@@ -241,8 +241,8 @@ impl Timekeeper {
     fn followers(&self) -> Option<Vec<i32>> {
         let coordinator = &self.coordinator;
         let survey = self.coordinator.call_survey();
-        // The harness times restarts, faults and outages in real time.
-        let is_acting = !self.processes.starting().is_empty()
+        // The harness times starts, faults and outages in real time.
+        let is_acting = self.processes.need_real_time()
             || coordinator.log().has_faults_in_progress()
             || !coordinator.outages().temporary_outages().is_empty();
         if is_acting
@@ -506,7 +506,7 @@ impl System for LongWait<'_> {
             return None;
         }
         // A start has its own limit, and can take longer than `max_stall` on a slow machine.
-        if !self.keeper.processes.starting().is_empty() {
+        if self.keeper.processes.need_real_time() {
             self.keeper.state().stepped = Instant::now();
         }
         let is_ready = self.keeper.are_servers_ready();

@@ -739,7 +739,7 @@ impl Deployment {
     }
 
     /// Waits until the processes are ready, because a slow start says nothing about the system.
-    async fn wait_for_servers(&self) -> Result<(), RehearsalError> {
+    pub(crate) async fn wait_for_servers(&self) -> Result<(), RehearsalError> {
         // The engine reports an error if a process misses its `ready_within`.
         while is_starting(&self.rehearsal().pending_work().await?)
             && self.calls().most_starts() <= MAX_STARTS

@@ -7,9 +7,12 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use rehearsal_core::duration::describe;
 use rehearsal_core::evidence::{Hit, Moment, Reason};
-use rehearsal_core::ids::{FaultId, Incarnation};
-use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times, shutdown_hold};
+use rehearsal_core::ids::{DependencyName, FaultId, Incarnation};
+use rehearsal_engine::fault::{
+    CallFilter, Effect, Fault, MessageFilter, Point, Times, shutdown_hold,
+};
 use rehearsal_engine::rehearsal::{
     DeliveryOrder, ExpectedExit, Partitioning, Plan, RehearsalError,
 };
@@ -23,10 +26,10 @@ use rehearsal_verdict::timing::activity::{BLOCKED, Others};
 use rehearsal_verdict::timing::finish::{
     CRASH_LOOP, MAX_CLIENT_TIMEOUT, MIN_PAUSE, Pace, TICK, is_only_delayed,
 };
-use rehearsal_verdict::timing::horizon::horizon;
+use rehearsal_verdict::timing::horizon::{DOWNTIME, horizon};
 use serde_json::Value;
 
-use crate::system::clock::{sleep, wait_until};
+use crate::system::clock::{now, sleep, wait_until};
 use crate::system::deployment::{Deployment, message};
 
 /// The ID of the first fault that is armed.
@@ -38,6 +41,9 @@ const STARTUP_HOLD: Duration = Duration::from_secs(3);
 /// A hold lasts for several of a job's pauses. From this length on, they come from a timer, such as
 /// that of a slow poll, and are worth the CPU time that skipping takes.
 const MIN_SKIPPED_PAUSE: Duration = Duration::from_millis(1500);
+
+/// A short wait cannot be interrupted, so a downtime consists of many.
+const DOWNTIME_SLICE: Duration = Duration::from_secs(2);
 
 /// By default, Kafka clients commit every five seconds, and send a heartbeat at least that often.
 const KAFKA_PERIOD: Duration = Duration::from_secs(6);
@@ -145,7 +151,7 @@ fn engine_fault(
     let point = part.site.crash_point()?;
     let effect = match part.fault {
         FaultKind::Kill if part.awaits_acknowledgment => Effect::Hold(None),
-        FaultKind::Kill => Effect::Signal(Signal::SIGKILL),
+        FaultKind::Kill | FaultKind::LongKill => Effect::Signal(Signal::SIGKILL),
         FaultKind::Terminate => Effect::Signal(Signal::SIGTERM),
         FaultKind::LostRequest => Effect::LoseRequest,
         FaultKind::LostReply | FaultKind::Unanswered => Effect::LoseReply,
@@ -161,7 +167,10 @@ fn engine_fault(
         ),
         FaultKind::Duplicated => Effect::Duplicate,
         FaultKind::KillChild => Effect::KillChild,
-        FaultKind::BadMessage | FaultKind::CancelConsumer | FaultKind::Reordered => return None,
+        FaultKind::BadMessage
+        | FaultKind::CancelConsumer
+        | FaultKind::Reordered
+        | FaultKind::Outage => return None,
         // Nothing could release a hold, because a test gets its deployment only once that is ready.
         FaultKind::Race if part.races_at_startup() => Effect::Delay(STARTUP_HOLD),
         FaultKind::Redelivered
@@ -237,6 +246,13 @@ impl FaultPhase<'_> {
             injected.rejection = self.submit(1, messages).await?;
             return Ok(injected);
         }
+        if test.fault == FaultKind::Outage {
+            injected
+                .notes
+                .extend(self.outage(test.site.dependency()).await?);
+            injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
+        }
         if test.fault == FaultKind::Reordered {
             injected.rejection = self.submit_newer_first().await?;
             return Ok(injected);
@@ -274,6 +290,7 @@ impl FaultPhase<'_> {
                 .faults
                 .extend(fault.map(|fault| rehearsal.arm(fault)));
         }
+        rehearsal.suspend_restarts(test.fault == FaultKind::LongKill);
         let error_hold = self.hold_first_error(test);
         let completion = self.complete_faults(test, error_hold, &mut injected);
         let submit = rehearsal
@@ -297,6 +314,7 @@ impl FaultPhase<'_> {
             let shortfall = completion.await?;
             (self.submit(1, messages).await?, shortfall)
         };
+        rehearsal.suspend_restarts(false);
         let is_held = !rehearsal.hits(injected.faults[0]).is_empty();
         if holds_first && !is_held && self.rival_lag.get().is_none() {
             // The state is still compared with that of all messages.
@@ -416,6 +434,55 @@ impl FaultPhase<'_> {
         Ok(rejection)
     }
 
+    /// Lets `dependency` refuse connections for a while. Returns a note if that was shorter than planned.
+    async fn outage(&self, dependency: &DependencyName) -> Result<Option<String>, RehearsalError> {
+        let rehearsal = self.deployment.rehearsal();
+        // An orchestrator backs off from a process that keeps exiting, and does not give up on it.
+        rehearsal.suspend_restarts(true);
+        // A refusal alone would leave the open connections as they are.
+        for effect in [Effect::Refuse, Effect::Reset] {
+            let point = Point::Dependency(CallFilter::to(dependency.clone()));
+            let fault = Fault::new(effect, point, MessageFilter::Any, Times::Every);
+            rehearsal
+                .inject(Fault {
+                    optional: true,
+                    ..fault
+                })
+                .await;
+        }
+        let note = self.pass_downtime().await;
+        rehearsal.end_outages(dependency).await;
+        rehearsal.suspend_restarts(false);
+        self.deployment.disturb();
+        self.deployment.wait_for_servers().await?;
+        Ok(note)
+    }
+
+    /// Lets [`DOWNTIME`] pass. Returns a note if not all of it could be skipped.
+    ///
+    /// A long wait would take growing steps, because it cannot see a refused connection. A client would then
+    /// make too few attempts to reach its limit (`stops-after-outage`).
+    async fn pass_downtime(&self) -> Option<String> {
+        let deployment = self.deployment;
+        let limits = &deployment.manifest().limits;
+        let (began, really_began) = (deployment.now(), now());
+        while deployment.now() - began < DOWNTIME {
+            let patience = if deployment.waits_in_real_time() {
+                limits.observe
+            } else {
+                limits.idle
+            };
+            if now() - really_began > patience {
+                let length = describe(deployment.now() - began);
+                return Some(format!(
+                    "the fault lasted only {length}, because time could not be skipped"
+                ));
+            }
+            deployment.pass(DOWNTIME_SLICE).await;
+        }
+        None
+    }
+
     async fn submit_newer_first(&self) -> Result<Option<Rejection>, RehearsalError> {
         let rejection = self.deployment.submit(2).await?;
         // A worker may put the newer message back until the older one has come, so it can stay pending.
@@ -522,6 +589,11 @@ impl FaultPhase<'_> {
             FaultKind::Restart => {
                 let restarted = rehearsal.restart_dependency(part.site.dependency()).await;
                 restarted.map(|()| None)
+            }
+            FaultKind::LongKill => {
+                notes.extend(self.pass_downtime().await);
+                rehearsal.suspend_restarts(false);
+                return Ok(None);
             }
             FaultKind::Rebalance => self.rebalance(part, hit).await,
             kind if kind.overlaps() => self.overlap(part, hit).await,

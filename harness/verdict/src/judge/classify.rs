@@ -368,7 +368,7 @@ pub(crate) fn mark_of(difference: &Difference) -> Mark {
 fn can_disturb_client(test: Option<&TestCase>, manifest: &Manifest) -> bool {
     test.into_iter().flat_map(TestCase::parts).any(|part| {
         let point = part.site.crash_point();
-        part.fault == FaultKind::Restart
+        matches!(part.fault, FaultKind::Restart | FaultKind::Outage)
             || point.is_some_and(|point| {
                 manifest
                     .processes

@@ -32,7 +32,7 @@ use crate::plan::race::is_queued_hold;
 use crate::recording::control::{Control, Unavailable};
 use crate::recording::test::{Chance, Circumstances, Observed, Settled, TestRun};
 use crate::timing::finish::{WaitEnd, is_only_delayed, is_unusual_work};
-use crate::timing::horizon::{Age, drop_unawaited_work, horizon};
+use crate::timing::horizon::{Age, DOWNTIME, drop_unawaited_work, horizon};
 
 /// What the judge needs before it can decide. The caller records that, and asks again.
 #[derive(Debug)]
@@ -805,6 +805,10 @@ impl<'a> Judge<'a> {
             .map(|(_, late)| late.delay)
             .sum();
         let is_known = delay.is_zero() || !observed.has_hurried;
+        let delay = match self.test {
+            Some(test) if test.fault == FaultKind::LongKill => delay + DOWNTIME,
+            _ => delay,
+        };
         result.recovery = fault
             .filter(|_| is_known)
             .map(|hit| (observed.recovered_at - hit.at).saturating_sub(delay));

@@ -48,6 +48,10 @@ pub enum FaultKind {
     Rebalance,
     /// Two messages that write the same row are delivered in the opposite order.
     Reordered,
+    /// The dependency refuses connections for minutes, and then returns.
+    Outage,
+    /// The process is killed with SIGKILL, and restarts only after minutes.
+    LongKill,
 }
 
 /// What a fault means to a job. A fix usually covers a whole class, and timing can decide which of its
@@ -103,13 +107,14 @@ impl FromStr for FaultClass {
 impl FaultKind {
     pub fn class(self) -> FaultClass {
         match self {
-            Self::Kill | Self::Terminate | Self::KillChild => FaultClass::Crash,
+            Self::Kill | Self::Terminate | Self::KillChild | Self::LongKill => FaultClass::Crash,
             Self::LostRequest
             | Self::LostReply
             | Self::Rejected
             | Self::Unavailable
             | Self::Unanswered
             | Self::Restart
+            | Self::Outage
             | Self::PermanentError
             | Self::BadMessage
             | Self::CancelConsumer => FaultClass::Error,
@@ -122,7 +127,7 @@ impl FaultKind {
     }
 
     /// All kinds, in the order in which reports list them.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::Kill,
         Self::Terminate,
         Self::LostRequest,
@@ -142,6 +147,8 @@ impl FaultKind {
         Self::CancelConsumer,
         Self::Rebalance,
         Self::Reordered,
+        Self::Outage,
+        Self::LongKill,
     ];
 
     /// The faults that cause most of the bugs that teams report.
@@ -185,13 +192,15 @@ impl FaultKind {
             Self::Paused => "paused",
             Self::Rebalance => "rebalance",
             Self::Reordered => "reordered",
+            Self::Outage => "outage",
+            Self::LongKill => "long-kill",
         }
     }
 
     /// Returns whether the fault stops the process. For such a fault, two crash points are
     /// equivalent if nothing is committed between them.
     pub fn stops_process(self) -> bool {
-        matches!(self, Self::Kill | Self::Terminate)
+        matches!(self, Self::Kill | Self::Terminate | Self::LongKill)
     }
 
     /// Returns whether the fault stops the process, or the child process that makes the call.
@@ -229,16 +238,20 @@ impl FaultKind {
     /// Returns whether the fault is over at once. Only such a fault can be repeated every time, or
     /// be the second of a pair.
     pub fn can_follow(self) -> bool {
-        self.stops_process()
-            || matches!(
-                self,
-                Self::LostRequest | Self::LostReply | Self::Rejected | Self::Duplicated
-            )
+        matches!(
+            self,
+            Self::Kill
+                | Self::Terminate
+                | Self::LostRequest
+                | Self::LostReply
+                | Self::Rejected
+                | Self::Duplicated
+        )
     }
 
     /// Returns whether the fault has a few tests for the whole system, and not one for each call.
     pub fn is_system_wide(self) -> bool {
-        self == Self::Reordered
+        matches!(self, Self::Reordered | Self::Outage | Self::LongKill)
     }
 
     /// Returns whether `faults` are the default ones, perhaps with some more. Adding a fault must not

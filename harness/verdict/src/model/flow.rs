@@ -670,8 +670,11 @@ impl Flow {
     /// Returns the name of the job or the route that `test` hits. Without either, it is the name of the
     /// process. It does not depend on the number of a sample.
     pub(crate) fn job_at(&self, test: &TestCase) -> String {
-        let process = test.site.owner();
-        let delivery = self.delivery_before(test);
+        // An outage lies before all calls, and shows in the first job.
+        let first = self.calls.iter().find(|call| call.kind.is_delivery());
+        let first = first.filter(|_| test.fault == FaultKind::Outage);
+        let process = first.map_or(test.site.owner(), |call| call.process.as_str());
+        let delivery = first.or_else(|| self.delivery_before(test));
         let route = self.route.as_ref().filter(|(server, _)| {
             server.as_str() == process && delivery.is_none() && self.target(test).is_some()
         });

@@ -108,7 +108,7 @@ impl TestPlan {
                     }
                     _ if fault.is_system_wide() && !request.every => {
                         coverage.gaps.push(Gap::NotApplicable(*fault));
-                        planner.system_wide(&traces[&load].first_message, flow, &flows)
+                        system_wide::tests_of(&planner, &traces[&load].first_message, flow, &flows)
                     }
                     _ => planner.tests(&traces[&load], &idle, &mut coverage.gaps),
                 });
@@ -1048,6 +1048,7 @@ mod tests {
             (FaultKind::LostReply, "poll> read> INSERT> DELETE>"),
             (FaultKind::Redelivered, "read INSERT DELETE"),
             (FaultKind::Restart, "poll> INSERT> DELETE>"),
+            (FaultKind::LongKill, "INSERT>"),
         ] {
             assert_eq!(sites(&plan(&request(&[fault])).tests), expected, "{fault}");
         }

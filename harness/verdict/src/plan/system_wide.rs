@@ -1,46 +1,111 @@
 //! Plans the faults that have a few tests for the whole system.
 
-use rehearsal_core::ids::DependencyName;
+use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_manifest::{Manifest, Submit};
 
 use super::Planner;
+use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{Flow, FlowCall};
 use crate::model::point::{CrashPoint, Site, TestCase};
 use crate::model::trace::Trace;
 
-impl Planner<'_> {
-    /// Returns the tests that belong to `flow`, which is one of `flows` and has the points of `trace`.
-    pub(super) fn system_wide(&self, trace: &Trace, flow: &Flow, flows: &[Flow]) -> Vec<TestCase> {
-        let later = flows.iter().skip_while(|other| other.kind != flow.kind);
-        later
-            .skip(1)
-            .filter_map(|newer| self.reordering(trace, flow, newer))
-            .collect()
-    }
-
-    /// Returns the test that delivers a message of `newer` before one of `older`. Its site is the write
-    /// with which the older message can win.
-    fn reordering(&self, trace: &Trace, older: &Flow, newer: &Flow) -> Option<TestCase> {
-        let queue = unordered_queue(self.manifest(), older)?;
-        if unordered_queue(self.manifest(), newer)? != queue {
-            return None;
+/// Returns the tests that belong to `flow`, which is one of `flows` and has the points of `trace`.
+pub(super) fn tests_of(
+    planner: &Planner<'_>,
+    trace: &Trace,
+    flow: &Flow,
+    flows: &[Flow],
+) -> Vec<TestCase> {
+    let position = flows
+        .iter()
+        .take_while(|other| other.kind != flow.kind)
+        .count();
+    let (earlier, rest) = flows.split_at(position);
+    let earlier_calls = || earlier.iter().flat_map(|flow| &flow.calls);
+    match planner.fault {
+        FaultKind::Outage => {
+            let dependencies = planner.manifest().dependencies.iter();
+            dependencies
+                // Nothing keeps a connection to these, so an idle system would not notice.
+                .filter(|(_, declared)| {
+                    !declared.protocol.is_service() && !declared.protocol.has_objects()
+                })
+                .filter(|(name, _)| {
+                    let is_to_it = |call: &FlowCall| call.call.dependency == **name;
+                    flow.calls.iter().any(is_to_it) && !earlier_calls().any(is_to_it)
+                })
+                .map(|(name, _)| {
+                    planner.at(
+                        Site::BeforeWorkload(name.clone()),
+                        "before the workload".to_owned(),
+                    )
+                })
+                .collect()
         }
-        let roles = self.roles();
-        let points = trace.points().into_iter();
-        let point = points
-            .filter(|point| point.reply.is_none() && roles.contains(&&point.process))
-            .find(|point| overwrites(older, point, newer))?;
-        let location = format!(
-            "{}, after {}",
-            point.location(self.known),
-            newer.kind.as_ref()?
-        );
-        Some(TestCase {
-            messages: 2,
-            against: newer.kind.clone(),
-            ..self.at(Site::Call(point), location)
-        })
+        FaultKind::LongKill => {
+            let roles = planner.roles().into_iter();
+            roles
+                .filter(|role| earlier_calls().all(|call| call.process != **role))
+                .filter_map(|role| long_kill(planner, role, trace))
+                .collect()
+        }
+        _ => {
+            let newer = rest.iter().skip(1);
+            newer
+                .filter_map(|newer| reordering(planner, trace, flow, newer))
+                .collect()
+        }
     }
+}
+
+/// Returns the last kill of `role` that leaves its message unfinished. By then, the job has taken all the
+/// locks and markers that can expire before its next attempt.
+fn long_kill(planner: &Planner<'_>, role: &RoleName, trace: &Trace) -> Option<TestCase> {
+    // A client waits for its server in real time.
+    if planner.manifest().processes[role].listens {
+        return None;
+    }
+    let has_files = false;
+    let mut kills = planner.at_calls(role, trace, has_files);
+    let holds_message = |test: &TestCase| {
+        let mut steps = trace.steps.iter();
+        steps.any(|step| Some(&step.point) == test.site.crash_point() && step.holds_message)
+    };
+    // A relay or a scheduler has no message, and its last call ends its work.
+    let index = kills
+        .iter()
+        .rposition(holds_message)
+        .unwrap_or(kills.len().saturating_sub(2));
+    (index < kills.len()).then(|| kills.swap_remove(index))
+}
+
+/// Returns the test that delivers a message of `newer` before one of `older`. Its site is the write
+/// with which the older message can win.
+fn reordering(
+    planner: &Planner<'_>,
+    trace: &Trace,
+    older: &Flow,
+    newer: &Flow,
+) -> Option<TestCase> {
+    let queue = unordered_queue(planner.manifest(), older)?;
+    if unordered_queue(planner.manifest(), newer)? != queue {
+        return None;
+    }
+    let roles = planner.roles();
+    let points = trace.points().into_iter();
+    let point = points
+        .filter(|point| point.reply.is_none() && roles.contains(&&point.process))
+        .find(|point| overwrites(older, point, newer))?;
+    let location = format!(
+        "{}, after {}",
+        point.location(planner.known),
+        newer.kind.as_ref()?
+    );
+    Some(TestCase {
+        messages: 2,
+        against: newer.kind.clone(),
+        ..planner.at(Site::Call(point), location)
+    })
 }
 
 /// Returns the queue on which the harness puts the messages of `flow`, unless it keeps their order.
@@ -80,7 +145,6 @@ fn updated_columns(call: &FlowCall) -> impl Iterator<Item = (&String, &String)> 
 mod tests {
     use super::*;
     use crate::for_tests::{flow, test};
-    use crate::model::fault_kind::FaultKind;
 
     #[test]
     fn only_an_update_of_a_shared_column_is_reordered() {

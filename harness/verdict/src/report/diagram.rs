@@ -203,6 +203,8 @@ fn describe(test: &TestCase) -> String {
     let call = call.unwrap_or_default();
     match test.fault {
         FaultKind::Kill => "killed".to_owned(),
+        FaultKind::LongKill => "killed, and down for minutes".to_owned(),
+        FaultKind::Outage => format!("{} is down for minutes", test.site.dependency()),
         FaultKind::Terminate => "gets SIGTERM".to_owned(),
         FaultKind::KillChild => "a child is killed".to_owned(),
         FaultKind::Rebalance => "the group rebalances".to_owned(),

@@ -20,6 +20,7 @@ use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
 use crate::model::point::TestCase;
 use crate::plan::race::{is_write, uses};
+use crate::timing::horizon::DOWNTIME;
 
 /// A title quotes a wrong value only up to this length, which is enough for a status or an amount.
 const MAX_VALUE_LEN: usize = 24;
@@ -91,6 +92,8 @@ fn describe_trigger(test: &TestCase) -> String {
     let dependency = test.site.dependency();
     let fault = match test.fault {
         FaultKind::Kill => "after a crash".to_owned(),
+        FaultKind::LongKill => "after a crash with a late restart".to_owned(),
+        FaultKind::Outage => format!("after an outage of `{dependency}`"),
         FaultKind::Terminate => "after SIGTERM".to_owned(),
         FaultKind::KillChild => "after the crash of a child".to_owned(),
         FaultKind::LostReply | FaultKind::Unanswered => {
@@ -291,6 +294,7 @@ fn describe_stop(fault: FaultKind) -> &'static str {
     match fault {
         FaultKind::Terminate => "gets SIGTERM",
         FaultKind::KillChild => "loses a child process",
+        FaultKind::LongKill => "dies for minutes",
         _ => "dies",
     }
 }
@@ -304,7 +308,7 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
     let name = name.or_else(|| Some(format!("`{}`", short_name(&test.site.crash_point()?.call))));
     let call = name.clone().unwrap_or_default() + more;
     match test.fault {
-        FaultKind::Kill | FaultKind::Terminate | FaultKind::KillChild => {
+        FaultKind::Kill | FaultKind::Terminate | FaultKind::KillChild | FaultKind::LongKill => {
             format!("`{process}` {} {location}", describe_stop(test.fault))
         }
         FaultKind::LostRequest => format!("`{process}` loses its connection before {call}"),
@@ -343,6 +347,10 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
         FaultKind::Reordered => format!(
             "{} is delivered first, and then {call} overwrites it",
             newer_message(test)
+        ),
+        FaultKind::Outage => format!(
+            "`{dependency}` refuses connections for {}, and returns before the message comes",
+            describe(DOWNTIME)
         ),
         FaultKind::Hang => format!("`{process}` never gets a reply to {call}"),
         FaultKind::PermanentError => format!("`{process}` gets a permanent error from {call}"),

@@ -16,6 +16,9 @@ use crate::compare::{Comparison, Difference, DifferenceKind, Direction};
 /// How long a correct state is watched. The longest first retry delay of a common library is
 /// Celery's three minutes.
 pub const LATE: Duration = Duration::from_mins(5);
+/// How long `outage` and `long-kill` last. It outlasts the usual leases, and the attempts of a client that
+/// stops reconnecting.
+pub const DOWNTIME: Duration = Duration::from_mins(5);
 
 /// How much time a deployment skips.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -23,7 +23,7 @@ pub(super) struct ScopeArguments {
     ///
     /// `default` is kill, lost-reply, rejected, redelivered, race, hang, permanent-error and
     /// reordered. `all` adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
-    /// bad-message, kill-child, cancel-consumer and rebalance.
+    /// bad-message, kill-child, cancel-consumer, rebalance, outage and long-kill.
     #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',')]
     fault: Vec<String>,
     /// Test only this process (can be repeated)

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::ExitCause;
@@ -20,6 +21,8 @@ pub(super) struct Slot {
     pub(super) instance: u32,
     /// Whether the supervisor should keep the instance running.
     pub(super) should_run: watch::Sender<bool>,
+    /// While the instance waits for its restart: the end of its delay, on the rehearsal's clock.
+    pub(super) restarts_at: Mutex<Option<Instant>>,
     pub(super) state: watch::Sender<SlotState>,
     pub(super) current: watch::Sender<Option<ProcessHandle>>,
     /// The host or container that the instance runs in. It is allocated when the instance first
@@ -81,6 +84,16 @@ pub(super) struct Running {
 impl Slot {
     pub(super) fn name(&self) -> String {
         format!("{}-{}", self.role, self.instance)
+    }
+
+    /// Returns whether the instance is starting, exiting or waiting to restart.
+    pub(super) fn is_starting(&self) -> bool {
+        match *self.state.borrow() {
+            // Even without a restart, the in-flight messages have yet to be requeued.
+            SlotState::Exiting => true,
+            SlotState::Starting | SlotState::Down => *self.should_run.borrow(),
+            SlotState::Up | SlotState::Failed(_) => false,
+        }
     }
 
     /// Waits until the instance is ready, or until it is clear that the instance will not start.
