@@ -96,8 +96,7 @@ struct Notes {
 }
 
 impl FileLog {
-    /// Returns an empty log. The snapshots that its processes are copied from write to the first log,
-    /// because they serve all branches.
+    /// Returns an empty log that shares the memory for its paths with this one.
     #[must_use]
     pub fn branch(&self) -> Self {
         let mut shared = self.shared();
@@ -105,13 +104,6 @@ impl FileLog {
         Self {
             shared: Arc::clone(&self.shared),
             index: shared.branches,
-        }
-    }
-
-    pub(crate) fn trunk(&self) -> Self {
-        Self {
-            shared: Arc::clone(&self.shared),
-            index: 0,
         }
     }
 
@@ -333,7 +325,7 @@ mod tests {
     fn a_branch_has_its_own_notes_and_gaps() {
         let trunk = FileLog::default();
         let [one, other] = [trunk.branch(), trunk.branch()];
-        FileLogWriter::new(one.trunk()).note(1, "/a".into(), Read);
+        FileLogWriter::new(trunk.clone()).note(1, "/a".into(), Read);
         other.record_gap();
         assert_eq!(trunk.notes().unwrap().len(), 1);
         assert_eq!(one.notes(), Some(FileNotes::new()));

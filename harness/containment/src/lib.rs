@@ -25,7 +25,6 @@
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]
 
 mod container;
-mod family;
 mod file_log;
 mod files;
 mod hooks;
@@ -38,7 +37,6 @@ mod scope;
 mod unavailable;
 
 pub use container::{Helper, LAUNCHER, LaunchError};
-pub use family::{Family, Identify, Relative};
 pub use file_log::{FileLog, FileLogWriter, FileNote, FileNotes, FileUse};
 pub use files::{
     Change, Confinement, Layers, Refusal, RefusalCause, Sharing, Tree, View, Views, has_landlock,
@@ -46,7 +44,7 @@ pub use files::{
 };
 pub use hooks::{GoHooks, SocketWrite};
 #[cfg(target_os = "linux")]
-pub use linux::{check, contain_family, contain_launcher, contain_this_thread, needs_helper};
+pub use linux::{check, contain_launcher, contain_this_thread, needs_helper};
 pub use machine::Machine;
 pub use policy::{Table, Target};
 pub use scope::{Event, Report, Routes, Scope};
@@ -56,12 +54,6 @@ pub use unavailable::Unavailable;
 #[cfg(not(target_os = "linux"))]
 pub fn check() -> Result<(), Unavailable> {
     Err(Unavailable::Platform)
-}
-
-/// Always fails, as [`check`] does.
-#[cfg(not(target_os = "linux"))]
-pub fn contain_family(routes: Routes, identify: Identify) -> std::io::Result<Family> {
-    contain_this_thread(routes).map(|()| Family::new(identify))
 }
 
 /// Always fails, as [`check`] does.

@@ -13,7 +13,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use rehearsal_core::endpoint::Endpoint;
@@ -85,10 +84,6 @@ pub struct Table {
     pub file_log: Option<FileLog>,
     /// Where a host process may write. The supervisor records its writes there.
     pub files: Option<Arc<Confinement>>,
-    /// Whether its process group is killed before it changes a file that a rehearsal could notice.
-    pub ends_at_write: bool,
-    /// Its process group is also killed before it learns anything about a path in this directory.
-    pub ends_at_use: Option<PathBuf>,
     pub go_hooks: GoHooks,
 }
 
@@ -107,8 +102,6 @@ impl Table {
             observer: None,
             file_log: None,
             files: None,
-            ends_at_write: false,
-            ends_at_use: None,
             go_hooks: GoHooks::default(),
         }
     }

@@ -1,14 +1,12 @@
 //! The state of containment: what a rehearsal owns, and what its processes have tried.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::endpoint::Endpoint;
 
-use crate::file_log::FileLog;
 use crate::machine::Machine;
-use crate::policy::{Bound, Owned, Policy, Route, Table, Target, Transport};
+use crate::policy::{Bound, Owned, Policy, Route, Table, Transport};
 
 /// How often one address is reported for a process. A client may retry in a tight loop, and its
 /// first connections may be empty probes that do not show the protocol.
@@ -161,25 +159,6 @@ impl Routes {
     /// Records the address of the process's container, which the other containers may then reach.
     pub fn record_container(&self, ip: IpAddr) {
         self.scope.state().owned.containers.insert(ip);
-    }
-
-    /// Returns routes in a new scope that resolve the same names, and let a process affect nothing. See
-    /// [`Table::ends_at_use`] for `avoided`.
-    #[must_use]
-    pub fn without_effects(&self, avoided: Option<PathBuf>) -> Self {
-        let entries = self
-            .table
-            .entries
-            .iter()
-            .map(|(address, _)| (address.clone(), Target::Refused));
-        Scope::new(Arc::clone(&self.scope.machine)).add(Table {
-            entries: entries.collect(),
-            files: self.table.files.clone(),
-            file_log: self.table.file_log.as_ref().map(FileLog::trunk),
-            ends_at_write: true,
-            ends_at_use: avoided,
-            ..Table::new(&self.table.process)
-        })
     }
 
     pub(crate) fn table(&self) -> &Table {

@@ -40,8 +40,6 @@ pub enum Progress<'a> {
     /// The control runs are about to start. If there are saved results, this says which are used. With
     /// `--job`, only the plan knows that.
     Controls(Option<&'a Reuse>),
-    /// A control run has failed, which forking may have caused. All of them start again without it.
-    FreshControls,
     /// The control runs have finished, and the list of tests has been built.
     Planned {
         plan: &'a TestPlan,
@@ -131,7 +129,6 @@ fn run(
             saved.as_ref().map(|saved| &saved.logs),
             earlier.as_ref(),
             interrupt,
-            &mut || on_progress(Progress::FreshControls),
         )?;
         let (recording, prepared) = prepare(context, first, interrupt);
         // Kinds share the tests of common code, so a change to one kind can move tests to another.

@@ -160,7 +160,7 @@ static void withdraw_inherited(void) {
     }
 }
 
-void follow_clock(const char *path) {
+static void follow_clock(const char *path) {
     if (table) return;
     int saved = errno;
     int file = open(path, O_RDWR | O_CLOEXEC);

@@ -80,7 +80,6 @@ INTERNAL int64_t own_process(void);
 /* Returns null if the table is full. The harness then stops skipping. */
 INTERNAL struct entry *publish(nanos deadline, nanos length, bool is_timer);
 INTERNAL void withdraw(struct entry *entry);
-INTERNAL void follow_clock(const char *path);
 INTERNAL void follow_database(const char *packet, ssize_t size);
 
 /* wake.c */
@@ -133,7 +132,3 @@ INTERNAL void republish_wait(void);
 INTERNAL void update_timer(const struct entry *entry);
 INTERNAL void adopt_alarm(void);
 INTERNAL void forget_timers(void);
-
-/* Turns off Nagle's algorithm if `file` is a TCP socket. It keeps a second write in the kernel for 40 ms of
- * real time. Both peers sleep meanwhile, so the clock would skip to a timeout (`mysql-prepared-autocommit`). */
-INTERNAL void send_at_once(int file);

@@ -10,6 +10,15 @@
 /* Most programs never set a timeout, and their calls need no look at the socket. */
 static atomic_bool has_timeouts;
 
+/* Turns off Nagle's algorithm if `file` is a TCP socket. It keeps a second write in the kernel for 40 ms of
+ * real time. Both peers sleep meanwhile, so the clock would skip to a timeout (`mysql-prepared-autocommit`). */
+static void send_at_once(int file) {
+    if (!table) return;
+    int saved = errno;
+    NEXT(setsockopt)(file, IPPROTO_TCP, TCP_NODELAY, &(int){true}, sizeof(int));
+    errno = saved;
+}
+
 int setsockopt(int file, int level, int option, const void *value, socklen_t size) {
     if (level == SOL_SOCKET && (option == SO_RCVTIMEO || option == SO_SNDTIMEO)) has_timeouts = true;
     int result = NEXT(setsockopt)(file, level, option, value, size);
@@ -17,11 +26,15 @@ int setsockopt(int file, int level, int option, const void *value, socklen_t siz
     return result;
 }
 
-void send_at_once(int file) {
-    if (!table) return;
-    int saved = errno;
-    NEXT(setsockopt)(file, IPPROTO_TCP, TCP_NODELAY, &(int){true}, sizeof(int));
-    errno = saved;
+int connect(int socket, __CONST_SOCKADDR_ARG address, socklen_t length) {
+    send_at_once(socket);
+    return NEXT(connect)(socket, address, length);
+}
+
+int listen(int socket, int backlog) {
+    /* Each accepted connection inherits this. */
+    send_at_once(socket);
+    return NEXT(listen)(socket, backlog);
 }
 
 /* Begins a wait if `file` is a socket with a timeout for `event`. */

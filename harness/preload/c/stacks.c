@@ -194,6 +194,4 @@ void after_write(int file, int64_t start, ssize_t count) {
 }
 
 /* The name is copied, because a server may overwrite its environment with its process title. */
-void record_stacks_in(const char *file) { strncpy(path, file, sizeof path - 1); }
-
-__attribute__((constructor)) static void start(void) { record_stacks_in(getenv("REHEARSE_STACKS") ?: ""); }
+__attribute__((constructor)) static void start(void) { strncpy(path, getenv("REHEARSE_STACKS") ?: "", sizeof path - 1); }

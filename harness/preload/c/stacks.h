@@ -5,6 +5,3 @@
 /* Returns the position of the write in its connection, or -1 if it is not to be recorded. */
 INTERNAL int64_t before_write(int file);
 INTERNAL void after_write(int file, int64_t start, ssize_t count);
-
-/* Sets the file to which stacks are appended. An empty name turns that off. */
-INTERNAL void record_stacks_in(const char *file);

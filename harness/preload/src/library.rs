@@ -12,8 +12,6 @@ use nix::unistd::{AccessFlags, access};
 /// The characters that separate, expand or quote in `LD_PRELOAD`, `PYTHONPATH` or `NODE_OPTIONS`.
 const SPECIAL: [char; 7] = [' ', '\t', '\n', ':', '$', '"', '\\'];
 const CONTENT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
-/// The library looks for these two files beside itself.
-const PYTHON_HOOK: &[u8] = include_bytes!("../hooks/snapshot.py");
 pub(crate) const NODE_STACK_HOOK: &str = "stacks.cjs";
 const STACK_HOOKS: [(&str, &[u8]); 2] = [
     (
@@ -23,7 +21,6 @@ const STACK_HOOKS: [(&str, &[u8]); 2] = [
     (NODE_STACK_HOOK, include_bytes!("../hooks/stacks.cjs")),
 ];
 const NODE_CACHE_HOOK: &[u8] = include_bytes!("../hooks/compile-cache.cjs");
-const RUBY_HOOK: &[u8] = include_bytes!("../hooks/snapshot.rb");
 const RUBY_COVERAGE_HOOK: &[u8] = include_bytes!("../hooks/coverage.rb");
 const NODE_COVERAGE_HOOK: &[u8] = include_bytes!("../hooks/coverage.cjs");
 
@@ -62,12 +59,10 @@ impl Library {
         }
         write(&library.file(), CONTENT, 0o755)?;
         access(&library.file(), AccessFlags::X_OK).map_err(|_| unusable("is mounted `noexec`"))?;
-        write(&library.directory.join("snapshot.py"), PYTHON_HOOK, 0o644)?;
         create_directory(&library.stack_hooks(), 0o755)?;
         for (file, content) in STACK_HOOKS {
             write(&library.stack_hooks().join(file), content, 0o644)?;
         }
-        write(&library.directory.join("snapshot.rb"), RUBY_HOOK, 0o644)?;
         write(&library.ruby_coverage_hook(), RUBY_COVERAGE_HOOK, 0o644)?;
         write(&library.node_coverage_hook(), NODE_COVERAGE_HOOK, 0o644)?;
         write(&library.node_cache_hook(), NODE_CACHE_HOOK, 0o644)?;
@@ -85,8 +80,7 @@ impl Library {
         &self.directory
     }
 
-    /// Returns the directory of the hooks that record stacks. All rehearsals share it, because a process
-    /// can be copied only from a snapshot that has the same variables.
+    /// Returns the directory of the hooks that record stacks.
     pub(crate) fn stack_hooks(&self) -> PathBuf {
         self.directory.join("hooks")
     }
@@ -231,36 +225,6 @@ mod tests {
         assert_eq!(
             variables[OsStr::new("LD_PRELOAD")],
             "other.so:/run/preload.so"
-        );
-    }
-
-    #[test]
-    fn only_a_scout_imports_the_views_early() {
-        // `colorsys` stands for the views, because nothing else imports it.
-        const SERVER: &str = "
-import os, sys
-from types import SimpleNamespace as Module
-wsgi = sys.modules['django.core.wsgi'] = Module(get_wsgi_application=lambda: 'app')
-sys.modules['django.conf'] = Module(settings=Module(ROOT_URLCONF='colorsys'))
-sys.modules['django.urls'] = Module(get_resolver=lambda: print('routes') or Module(reverse_dict={}))
-sys.modules['django.template'] = Module(engines=Module(all=lambda: print('tags')))
-sys.addaudithook(lambda event, _: event.startswith('rehearse.') and print(event))
-exec(sys.argv[1], {})
-if os.fork():
-    os.wait()
-print(wsgi.get_wsgi_application(), 'colorsys' in sys.modules)
-";
-        let hook = str::from_utf8(PYTHON_HOOK).unwrap();
-        let output = std::process::Command::new("python3")
-            .args(["-c", SERVER, hook])
-            .output()
-            .unwrap();
-        assert_eq!(
-            String::from_utf8_lossy(&output.stdout),
-            "app False\nrehearse.importing\nrehearse.imported\n\
-             rehearse.importing\nroutes\nrehearse.imported\n\
-             rehearse.importing\ntags\nrehearse.imported\napp True\n",
-            "{output:?}"
         );
     }
 

@@ -20,7 +20,7 @@ use rehearsal_core::redact::redactor;
 use tokio::sync::{oneshot, watch};
 
 use self::marker::Marker;
-use self::spawn::{Account, Files, Isolation, Launch, reap};
+use self::spawn::{Account, Isolation, Launch, reap};
 use crate::capture::{LogPipe, move_log};
 use crate::exit::ExitOutcome;
 use crate::output::{Logs, open_log};
@@ -311,17 +311,6 @@ impl Child {
     /// # Errors
     /// Fails if the process cannot be started or registered. Nothing is left running in that case.
     pub async fn start(spec: ProcessSpec, registry: &Registry) -> Result<Self, StartError> {
-        Self::start_with(spec, registry, |_, _| None::<(Pid, ())>).await
-    }
-
-    /// Like [`Self::start`], but first lets `copy` provide the process, for example by forking a
-    /// snapshot. `copy` is called only if `spec` has `routes`. It returns the PID and a value to
-    /// keep until that process has exited, or `None` to have the program started as usual.
-    pub(crate) async fn start_with<T>(
-        spec: ProcessSpec,
-        registry: &Registry,
-        copy: impl FnOnce(&Launch, &Routes) -> Option<(Pid, T)> + Send + 'static,
-    ) -> Result<Self, StartError> {
         let isolation = if spec.namespace {
             Isolation::Namespace
         } else {
@@ -358,18 +347,11 @@ impl Child {
             memory: spec.memory,
             marker: Some(marker),
             isolation,
-            files: spec.files.map_or(Files::Unconfined, Files::Confined),
+            files: spec.files,
         };
-        let child = launch_watched(
-            launch,
-            spec.routes,
-            spec.name.clone(),
-            spec.logs,
-            pipes,
-            copy,
-        )
-        .await
-        .map_err(failed)?;
+        let child = launch_watched(launch, spec.routes, spec.name.clone(), spec.logs, pipes)
+            .await
+            .map_err(failed)?;
         let record = Leftover::Process {
             name: spec.name.clone(),
             pid: child.pid().as_raw(),
@@ -556,13 +538,12 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
 ///
 /// The thread must outlive the process, because Linux sends the parent-death signal when the thread
 /// that started the process exits.
-async fn launch_watched<T>(
+async fn launch_watched(
     launch: Launch,
     routes: Option<Routes>,
     name: String,
     logs: Logs,
     pipes: Pipes,
-    copy: impl FnOnce(&Launch, &Routes) -> Option<(Pid, T)> + Send + 'static,
 ) -> io::Result<Child> {
     let (sender, receiver) = oneshot::channel();
     let marker = launch.marker;
@@ -570,17 +551,10 @@ async fn launch_watched<T>(
         .name(format!("watch {name}"))
         .stack_size(256 * 1024)
         .spawn(move || {
-            let copied = routes.as_ref().and_then(|routes| copy(&launch, routes));
-            let spawned = if let Some((pid, _)) = &copied {
-                // This closes the harness's ends of the output pipes.
-                drop(launch);
-                Ok(*pid)
-            } else {
-                // The process inherits the filter from this thread, so it never runs without it.
-                routes
-                    .map_or(Ok(()), contain_this_thread)
-                    .and_then(|()| launch.spawn())
-            };
+            // The process inherits the filter from this thread, so it never runs without it.
+            let spawned = routes
+                .map_or(Ok(()), contain_this_thread)
+                .and_then(|()| launch.spawn());
             let pid = match spawned {
                 Ok(pid) => pid,
                 Err(error) => {

@@ -44,7 +44,6 @@ pub mod procfs;
 pub mod readiness;
 mod registry;
 mod run;
-pub mod snapshot;
 pub mod sockets;
 mod sweep;
 #[doc(hidden)]

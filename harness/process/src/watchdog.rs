@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use nix::unistd::Pid;
 use rehearsal_core::private_dir::PrivateDir;
 
-use crate::child::spawn::{Files, Isolation, Launch, reap};
+use crate::child::spawn::{Isolation, Launch, reap};
 use crate::registry::HARNESS_FILE;
 use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
@@ -71,7 +71,7 @@ impl Watchdog {
             memory: None,
             marker: None,
             isolation: Isolation::Detached,
-            files: Files::Unconfined,
+            files: None,
         };
         let pid = launch.spawn()?;
         Ok(Self { pid, pipe })

@@ -43,7 +43,6 @@ use super::{Application, CommandError, Console, VerboseArgument, with_environmen
 const REPEAT_DIRECTORY: &str = "repeat";
 
 #[derive(Clone, Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub(super) struct ExploreArguments {
     #[command(flatten)]
     system: SystemArguments,
@@ -61,9 +60,6 @@ pub(super) struct ExploreArguments {
     /// Keep the deployment of --point running after the test, and print its addresses
     #[arg(long, requires = "point")]
     inspect: bool,
-    /// Start every process afresh, instead of forking Python and Ruby from a snapshot
-    #[arg(long)]
-    no_fork: bool,
     /// Give every test its own processes, instead of keeping them running between tests
     #[arg(long)]
     no_reuse: bool,

@@ -34,7 +34,7 @@ const OPTION_GROUPS: [OptionGroup; 4] = [
     OptionGroup {
         heading: "System",
         common: &["manifest"],
-        rare: &["driver", "no-cache", "no-fork", "no-reuse", "real-time"],
+        rare: &["driver", "no-cache", "no-reuse", "real-time"],
     },
     OptionGroup {
         heading: "Selection",

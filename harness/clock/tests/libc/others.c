@@ -150,8 +150,6 @@ static void show_handler(void) { printf(" handler"); }
 
 static void forks_with_handlers(void) {
     pthread_atfork(NULL, show_handler, NULL);
-    /* Only a scout may act on this variable. */
-    setenv("REHEARSE_CANDIDATE", "1", true);
     pid_t parent = getpid();
     pid_t child = fork();
     if (child) show_exit(child);

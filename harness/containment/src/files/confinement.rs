@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -127,26 +127,6 @@ impl Confinement {
             kernel::enter(view.user_namespace(), &view.namespace)?;
         }
         self.ruleset.as_ref().map_or(Ok(()), kernel::restrict)
-    }
-
-    /// Like [`Self::enter`], for a process whose copies will [join](Self::handles) other confinements.
-    /// They could not undo Landlock's rules, so the process gets none. Its routes must have
-    /// [`crate::Table::ends_at_write`].
-    ///
-    /// # Errors
-    /// See [`Self::enter`].
-    pub fn enter_provisionally(&self) -> nix::Result<()> {
-        let Some(view) = &self.view else {
-            return Ok(());
-        };
-        kernel::enter(view.user_namespace(), &view.namespace)?;
-        kernel::keep_right_to_enter()
-    }
-
-    /// Returns the mount namespace and the Landlock rules, with which a running process can confine itself.
-    pub fn handles(&self) -> [Option<BorrowedFd<'_>>; 2] {
-        let namespace = self.view.as_ref().map(|view| &view.namespace.handle);
-        [namespace, self.ruleset.as_ref()].map(|handle| Some(handle?.as_fd()))
     }
 
     /// Returns the path by which the harness can create a file that only this rehearsal sees.

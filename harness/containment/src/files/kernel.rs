@@ -27,9 +27,6 @@ use rustix::mount::{
     OpenTreeFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen,
     mount_change, move_mount, open_tree,
 };
-use rustix::thread::{
-    CapabilitySet, capabilities, configure_capability_in_ambient_set, set_capabilities,
-};
 
 use super::view::Mount;
 
@@ -193,24 +190,6 @@ pub(super) fn enter(user: Option<&OwnedFd>, mounts: &Namespace) -> nix::Result<(
         setns(user, CloneFlags::CLONE_NEWUSER)?;
     }
     setns(mounts.handle.as_fd(), CloneFlags::CLONE_NEWNS)
-}
-
-/// Lets the calling process enter another mount namespace even after `exec`. Does not allocate.
-pub(super) fn keep_right_to_enter() -> nix::Result<()> {
-    let keep = || {
-        let needed = [CapabilitySet::SYS_ADMIN, CapabilitySet::SYS_CHROOT];
-        let mut sets = capabilities(None)?;
-        sets.inheritable.extend(needed);
-        set_capabilities(None, sets)?;
-        needed
-            .into_iter()
-            .try_for_each(|capability| configure_capability_in_ambient_set(capability, true))
-    };
-    // Root keeps all capabilities anyway.
-    if Uid::effective().is_root() {
-        return Ok(());
-    }
-    keep().map_err(|error| Errno::from_raw(error.raw_os_error()))
 }
 
 fn supports(version: ABI) -> bool {

@@ -63,13 +63,8 @@ impl Machine {
 
     /// Returns the output of `script`, which starts in the project.
     fn run(&self, files: &Arc<Confinement>, script: &str) -> String {
-        self.run_with(files, script, false)
-    }
-
-    fn run_with(&self, files: &Arc<Confinement>, script: &str, is_provisional: bool) -> String {
         let routes = Scope::new(Arc::default()).add(Table {
             files: Some(Arc::clone(files)),
-            ends_at_write: is_provisional,
             ..Table::new("worker")
         });
         let mut command = Command::new("sh");
@@ -78,12 +73,7 @@ impl Machine {
             .arg(format!("cd \"$0\" && {{ {script}\n}}"))
             .arg(self.path("project"));
         let files = Arc::clone(files);
-        let enter = if is_provisional {
-            Confinement::enter_provisionally
-        } else {
-            Confinement::enter
-        };
-        let enter = move || Ok(enter(&files)?);
+        let enter = move || Ok(files.enter()?);
         // SAFETY: entering a confinement does not allocate.
         unsafe { command.process_group(0).pre_exec(enter) };
         let run = move || contain_this_thread(routes).and_then(|()| command.output());
@@ -239,20 +229,6 @@ fn later_views_get_only_the_compiled_code() {
     let second = machine.confine(Layers::Prepared, &[]);
     let expected = ".\n./media\n./media/__pycache__\n./media/__pycache__/a\n./media/mine\n./mine\n";
     assert_eq!(machine.run(&second, "find . | LC_ALL=C sort"), expected);
-}
-
-#[test]
-fn a_process_without_landlock_ends_at_its_first_write() {
-    for has_views in [true, false] {
-        let Some(machine) = Machine::new(has_views) else {
-            continue;
-        };
-        let files = machine.confine(Layers::Prepared, &[]);
-        let script = "mkdir -p media __pycache__; echo before; rm mine; echo after";
-        assert_eq!(machine.run_with(&files, script, true), "before\n");
-        assert_eq!(machine.run(&files, "cat mine"), "mine\n");
-        machine.assert_unchanged();
-    }
 }
 
 #[test]

@@ -29,10 +29,6 @@ pub(super) fn enter(_: Option<&OwnedFd>, _: &Namespace) -> nix::Result<()> {
     Err(Errno::ENOSYS)
 }
 
-pub(super) fn keep_right_to_enter() -> nix::Result<()> {
-    Err(Errno::ENOSYS)
-}
-
 /// Always returns `false`.
 pub fn has_landlock() -> bool {
     false

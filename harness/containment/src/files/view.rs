@@ -48,7 +48,7 @@ pub(super) enum Mount {
 pub struct Views {
     /// Holds the layers.
     directory: PathBuf,
-    /// All views share it, so that a forked process can move from one to another.
+    /// The user namespace, which all views share.
     user: Option<OwnedFd>,
     places: Vec<PathBuf>,
     /// The mounts below the places that are not places themselves.

@@ -96,7 +96,7 @@ pub(super) fn program(access: Access) -> nix::Result<Vec<sock_filter>> {
 /// Like [`program`], but the supervisor also sees the optional calls that `table` asks for.
 pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock_filter>> {
     let mut rules = rules(access);
-    if table.file_log.is_some() || table.ends_at_use.is_some() {
+    if table.file_log.is_some() {
         // libc makes these calls for `fstat`, which names no file.
         let is_open_file = |flags| When::HasBits(flags, libc::AT_EMPTY_PATH);
         rules.extend([

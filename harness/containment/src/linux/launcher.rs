@@ -42,7 +42,7 @@ pub fn contain_launcher(
     }
     thread::Builder::new()
         .name(format!("contain {}", routes.table().process))
-        .spawn(move || Supervisor::new(listener, routes, Access::Borrow, inspector).run(None))?;
+        .spawn(move || Supervisor::new(listener, routes, Access::Borrow, inspector).run())?;
     // Any number lets the launcher go on. A successful `exec` then closes its connection.
     launcher.write_all(&0_i32.to_ne_bytes())?;
     match read_result(&launcher) {

@@ -23,7 +23,6 @@ pub use self::launcher::{contain_launcher, needs_helper};
 use self::listener::Listener;
 use self::sockets::Access;
 use self::supervisor::Supervisor;
-use crate::family::{Family, Identify};
 use crate::scope::Routes;
 use crate::unavailable::Unavailable;
 
@@ -56,20 +55,10 @@ pub fn check() -> Result<(), Unavailable> {
 /// # Errors
 /// Fails if the filter cannot be installed, which [`check`] explains.
 pub fn contain_this_thread(routes: Routes) -> io::Result<()> {
-    contain_with(routes, Access::available(), None)
+    contain_with(routes, Access::available())
 }
 
-/// Like [`contain_this_thread`], but descendants can be given other routes.
-///
-/// # Errors
-/// See [`contain_this_thread`].
-pub fn contain_family(routes: Routes, identify: Identify) -> io::Result<Family> {
-    let family = Family::new(identify);
-    contain_with(routes, Access::available(), Some(family.clone()))?;
-    Ok(family)
-}
-
-fn contain_with(routes: Routes, access: Access, family: Option<Family>) -> io::Result<()> {
+fn contain_with(routes: Routes, access: Access) -> io::Result<()> {
     let filter = filter::program_for(access, routes.table())?;
     let (sender, receiver) = mpsc::channel();
     // The supervisor starts first. Otherwise it would inherit the filter, and wait for itself.
@@ -77,7 +66,7 @@ fn contain_with(routes: Routes, access: Access, family: Option<Family>) -> io::R
         .name(format!("contain {}", routes.table().process))
         .spawn(move || {
             if let Ok(listener) = receiver.recv() {
-                Supervisor::new(listener, routes, access, Inspector::Direct).run(family.as_ref());
+                Supervisor::new(listener, routes, access, Inspector::Direct).run();
             }
         })?;
     let listener = Listener::install(&filter)?;

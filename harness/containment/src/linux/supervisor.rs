@@ -4,7 +4,7 @@
 //! supervisor either lets the kernel run the call unchanged (`Reply::Continue`), fails it, or makes
 //! the call itself on a copy of the process's socket.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::path::Path;
@@ -14,8 +14,6 @@ use std::{io, thread};
 use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::{Pid, getpgid, getpgrp};
 use rehearsal_core::endpoint::Endpoint;
 use socket2::Socket;
 
@@ -27,7 +25,6 @@ use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
 use super::writes::{Write, WriteCall};
-use crate::family::Family;
 use crate::file_log::{FileLog, FileLogWriter};
 use crate::hooks::SocketWrite;
 use crate::policy::{Route, Transport};
@@ -40,7 +37,6 @@ pub(super) struct Supervisor {
     shared: Arc<Shared>,
     datagrams: Datagrams,
     inspector: Inspector,
-    access: Access,
     file_log: Option<FileLogWriter>,
     /// The process of each thread that has used a file.
     processes: HashMap<i32, i32>,
@@ -62,19 +58,18 @@ struct Redirection {
 
 impl Supervisor {
     pub(super) fn new(
-        listener: impl Into<Arc<Listener>>,
+        listener: Listener,
         routes: Routes,
         access: Access,
         inspector: Inspector,
     ) -> Self {
         Self {
             inspector,
-            access,
             datagrams: Datagrams::new(routes.clone()),
             file_log: routes.table().file_log.clone().map(FileLogWriter::new),
             processes: HashMap::new(),
             shared: Arc::new(Shared {
-                listener: listener.into(),
+                listener: Arc::new(listener),
                 routes,
                 sockets: Sockets::new(access),
             }),
@@ -82,34 +77,16 @@ impl Supervisor {
     }
 
     /// Answers requests until no process has the filter any more.
-    pub(super) fn run(mut self, family: Option<&Family>) {
-        // Relatives share this listener but have their own routes, so each needs its own
-        // supervisor.
-        let mut relatives: BTreeMap<u64, Self> = BTreeMap::new();
+    pub(super) fn run(mut self) {
         loop {
-            let events = self.wait(&relatives);
-            relatives.retain(|number, _| family.is_some_and(|family| family.contains(*number)));
-            for supervisor in relatives.values_mut().chain([&mut self]) {
-                supervisor.datagrams.serve_sink();
-                // A process may close a socket and then bind its port again, so this comes first.
-                supervisor.shared.sockets.release_finished();
-            }
+            let events = self.wait();
+            self.datagrams.serve_sink();
+            // A process may close a socket and then bind its port again, so this comes first.
+            self.shared.sockets.release_finished();
             if events.contains(PollFlags::POLLIN) {
-                let Ok(request) = self.shared.listener.receive() else {
-                    continue;
-                };
-                let supervisor = match family.and_then(|family| family.routes_of(request.thread)) {
-                    Some((number, routes)) => relatives.entry(number).or_insert_with(|| {
-                        Self::new(
-                            Arc::clone(&self.shared.listener),
-                            routes,
-                            self.access,
-                            Inspector::Direct,
-                        )
-                    }),
-                    None => &mut self,
-                };
-                supervisor.answer(&request);
+                if let Ok(request) = self.shared.listener.receive() {
+                    self.answer(&request);
+                }
             } else if events.contains(PollFlags::POLLHUP) {
                 return;
             }
@@ -117,15 +94,16 @@ impl Supervisor {
     }
 
     /// Waits until there is something to do, and returns the listener's events.
-    fn wait(&self, relatives: &BTreeMap<u64, Self>) -> PollFlags {
-        let all = || relatives.values().chain([self]);
-        let sinks = all().filter_map(|supervisor| supervisor.datagrams.sink());
-        let files = std::iter::once(self.shared.listener.as_fd()).chain(sinks);
+    fn wait(&self) -> PollFlags {
+        let files = std::iter::once(self.shared.listener.as_fd()).chain(self.datagrams.sink());
         let mut files: Vec<_> = files
             .map(|file| PollFd::new(file, PollFlags::POLLIN))
             .collect();
-        let has_copies = all().any(|supervisor| supervisor.shared.sockets.has_copies());
-        let timeout = has_copies.then_some(RELEASE_INTERVAL_MS);
+        let timeout = self
+            .shared
+            .sockets
+            .has_copies()
+            .then_some(RELEASE_INTERVAL_MS);
         // After a signal there are no events, and the loop waits again.
         let _ = poll(&mut files, PollTimeout::from(timeout));
         files[0].revents().unwrap_or(PollFlags::empty())
@@ -203,13 +181,9 @@ impl Supervisor {
         let routes = self.shared.routes.clone();
         let table = routes.table();
         let caller = Caller::open(request.thread, &self.inspector).ok();
-        let is_watched = table.file_log.is_some() || table.ends_at_use.is_some();
         let read = |call: &FileCall| call.read(request, caller.as_ref()?).ok();
-        match file_call.filter(|_| is_watched).map(read) {
+        match file_call.filter(|_| table.file_log.is_some()).map(read) {
             Some(Some(Some((path, usage)))) => {
-                if table.ends_at_use.iter().any(|top| path.starts_with(top)) {
-                    return self.end_process(request);
-                }
                 if let Some(log) = &mut self.file_log {
                     let process = self.processes.entry(request.thread).or_insert_with(|| {
                         let process = caller.as_ref().and_then(|caller| caller.process().ok());
@@ -225,27 +199,11 @@ impl Supervisor {
             _ => {}
         }
         let Some(caller) = caller else {
-            // The kernel confines every other process.
-            return if table.ends_at_write {
-                Reply::Fail(Errno::EPERM)
-            } else {
-                Reply::Continue
-            };
+            // The kernel still confines the process.
+            return Reply::Continue;
         };
         let read = || write_call?.read(request, &caller, &table.files.as_ref()?.tree());
         read().map_or(Reply::Continue, |write| self.answer_write(&write, request))
-    }
-
-    /// Kills the process group of the caller, unless that is the harness's own.
-    fn end_process(&self, request: &Request) -> Reply {
-        // While the request is pending, its thread is alive and the ID is not that of another.
-        if let Ok(group) = getpgid(Some(Pid::from_raw(request.thread)))
-            && group != getpgrp()
-            && self.shared.listener.is_pending(request)
-        {
-            let _ = killpg(group, Signal::SIGKILL);
-        }
-        Reply::Fail(Errno::EACCES)
     }
 
     fn answer_write(&self, write: &Write, request: &Request) -> Reply {
@@ -255,11 +213,7 @@ impl Supervisor {
         let Some(files) = table.files.as_ref().filter(|_| !is_harness) else {
             return Reply::Continue;
         };
-        if !table.ends_at_write {
-            return write.answer(&table.process, files);
-        }
-        let reply = write.answer_provisionally(files);
-        reply.unwrap_or_else(|| self.end_process(request))
+        write.answer(&table.process, files)
     }
 
     /// Returns the reply, or `None` if this thread has none to give.

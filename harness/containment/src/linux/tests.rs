@@ -47,7 +47,7 @@ fn assert_runs(table: &Table, script: &str, expected: &[Event]) {
         let scope = Scope::new(Arc::new(Machine::read()));
         thread::scope(|threads| {
             threads.spawn(|| {
-                contain_with(scope.add(table.clone()), access, None).unwrap();
+                contain_with(scope.add(table.clone()), access).unwrap();
                 python(script);
                 // The supervisor empties its sink before it answers this call.
                 UdpSocket::bind("127.0.0.1:0").unwrap();

@@ -220,23 +220,6 @@ impl Write {
         moved.chain([&self.path]).map(PathBuf::as_path)
     }
 
-    /// Returns the reply for a process that has no Landlock rules, and whose copies will be in other views.
-    /// Returns `None` if those copies would depend on the write.
-    pub(super) fn answer_provisionally(&self, files: &Confinement) -> Option<Reply> {
-        let mut reply = Reply::Continue;
-        for path in self.paths() {
-            match files.zone(path).0 {
-                // Each view has its own shared memory.
-                Zone::Harmless if !path.starts_with("/dev/shm") => {}
-                Zone::Allowed => {}
-                Zone::Viewed if is_tool_cache(path) => {}
-                Zone::Refused if is_optional(path) => reply = Reply::Fail(Errno::EACCES),
-                _ => return None,
-            }
-        }
-        Some(reply)
-    }
-
     /// Records the write for `process`, and returns the reply.
     pub(super) fn answer(&self, process: &str, files: &Confinement) -> Reply {
         let tree = files.tree();

@@ -1,7 +1,6 @@
 //! The setup that a scenario requests before the deployment starts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
@@ -9,12 +8,10 @@ use rehearsal_containment::FileLog;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::{Manifest, Process};
-use rehearsal_process::snapshot::Snapshots;
 use rehearsal_proxy::dependency::Partitioning;
 
 use super::coordinator::DeliveryOrder;
 use super::overrides::Overrides;
-use super::snapshot_choice::SnapshotChoice;
 use crate::fault::Fault;
 
 /// A message of the scenario.
@@ -61,8 +58,6 @@ pub struct Plan {
     keeps_payloads: bool,
     has_clock: bool,
     has_stacks: bool,
-    snapshots: Option<Arc<Snapshots>>,
-    spare_snapshots: Option<Arc<Snapshots>>,
     file_log: Option<FileLog>,
 }
 
@@ -82,16 +77,6 @@ impl Plan {
         self.has_stacks = true;
     }
 
-    /// Lets host processes start as copies of a snapshot.
-    pub fn set_snapshots(&mut self, snapshots: Arc<Snapshots>) {
-        self.snapshots = Some(snapshots);
-    }
-
-    /// Lets the second process of each role start from another set's snapshot of the first.
-    pub fn set_spare_snapshots(&mut self, snapshots: Arc<Snapshots>) {
-        self.spare_snapshots = Some(snapshots);
-    }
-
     /// Makes the processes note the files that they use, and the functions that they run.
     pub fn set_file_log(&mut self, log: FileLog) {
         self.file_log = Some(log);
@@ -99,17 +84,6 @@ impl Plan {
 
     pub(super) fn file_log(&self) -> Option<FileLog> {
         self.file_log.clone()
-    }
-
-    pub(super) fn snapshot_choice(&self) -> Option<SnapshotChoice> {
-        Some(SnapshotChoice::new(
-            self.snapshots()?,
-            self.spare_snapshots.clone(),
-        ))
-    }
-
-    pub(super) fn snapshots(&self) -> Option<Arc<Snapshots>> {
-        self.snapshots.clone()
     }
 
     pub(super) fn has_stacks(&self) -> bool {

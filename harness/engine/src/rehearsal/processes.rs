@@ -50,7 +50,6 @@ use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use super::plan::Plan;
 use super::process_error::ProcessError;
-use super::snapshot_choice::SnapshotChoice;
 use super::tracking::lifecycles::Lifecycle;
 use super::wiring::Wiring;
 
@@ -79,7 +78,6 @@ struct ProcessesInner {
     /// Whether the rehearsal is a scenario, whose steps have a time limit.
     has_steps: bool,
     overrides: Overrides,
-    snapshots: Option<SnapshotChoice>,
     slots: Mutex<BTreeMap<(RoleName, u32), Arc<Slot>>>,
 }
 
@@ -122,7 +120,6 @@ impl Processes {
             demanded: Mutex::default(),
             has_steps: !plan.is_surveyed(),
             overrides: plan.cloned_overrides(),
-            snapshots: plan.snapshot_choice(),
             slots,
         }))
     }
@@ -935,18 +932,7 @@ impl Processes {
         // The process can make a call before `start` returns, and the calls of an unregistered
         // process are dropped.
         coordinator.processes().register(&incarnation, &wiring.gate);
-        // A copy would not notice a file that its predecessor has left, such as the marker of a job.
-        let may_miss_files = incarnation.start > 1 && self.0.dependencies.files.has_changed();
-        let may_fork = placement.is_host() && can_be_copied(process) && !may_miss_files;
-        let started = match self.0.snapshots.as_ref().filter(|_| may_fork) {
-            Some(choice) => {
-                let scratch = self.0.dependencies.files.scratch().map(Into::into);
-                let (snapshots, name) = choice.choose(&incarnation);
-                snapshots.start(name, spec, scratch).await
-            }
-            None => placement.start(spec, &container_settings).await,
-        };
-        let child = match started {
+        let child = match placement.start(spec, &container_settings).await {
             Ok(child) => child,
             Err(error) => {
                 coordinator.processes().unregister(&incarnation);
@@ -1179,19 +1165,6 @@ impl Processes {
         }
         visible
     }
-}
-
-/// Returns whether a copy of a snapshot can stand in for a fresh start of `process`.
-fn can_be_copied(process: &Process) -> bool {
-    // The other placeholders, such as addresses, have a new value at each start.
-    let is_constant = |name: &str| {
-        matches!(
-            name.split('.').next(),
-            Some("root" | "env" | "setting" | "scratch")
-        )
-    };
-    // A copy does not repeat what was printed before its snapshot.
-    process.command.placeholders().all(is_constant) && !matches!(process.ready, Ready::Output(_))
 }
 
 fn signal_name(number: i32) -> String {

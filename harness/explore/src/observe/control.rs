@@ -60,7 +60,6 @@ pub(crate) async fn run_controls(
     loads: &[Load],
 ) -> Result<Controls, ExploreError> {
     let _timer = context.timings.begin(Part::Controls);
-    // The restart run has the variant of the tests, so that it restarts from the same snapshots.
     let [first, second] = Variant::pair(Purpose::First);
     let setups = [idle_setup("idle", second), idle_setup("restart", first)];
     // A sample can fail to load, which must not take the idle runs with it.

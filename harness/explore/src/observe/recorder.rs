@@ -169,13 +169,9 @@ impl Recorder {
         let mut workloads = self.behavior.baseline.workloads.values();
         let workload = workloads.find(|workload| workload.load.kind.as_ref() == kind)?;
         let rehearse = || {
-            // The hooks need snapshots of their own, which pay off only if several kinds use them.
             let mut context = self.context.careful();
             // The control runs have noted the same files.
             context.file_logs = None;
-            if self.behavior.flows.len() > 1 {
-                context.snapshots.clone_from(&self.context.snapshots);
-            }
             slot.block_on(run_with_stacks(
                 &context,
                 &workload.serial(&[1], Variant::FIRST),
@@ -214,7 +210,6 @@ impl Recorder {
 pub(crate) fn new_context(
     environment: &Arc<Environment>,
     request: &Request,
-    may_fork: bool,
 ) -> (Context, watch::Sender<Arc<Routine>>) {
     let (sender, routine) = watch::channel(Arc::default());
     // A shortcut would change the time that a recovery takes.
@@ -228,8 +223,6 @@ pub(crate) fn new_context(
         } else {
             Stride::Careful
         },
-        snapshots: (may_hurry && may_fork)
-            .then(|| std::array::from_fn(|_| Arc::new(environment.snapshots()))),
         timings: Timings::new(request.measures_cpu),
         housekeeping: Arc::default(),
         has_no_sweeper: false,
@@ -241,15 +234,13 @@ pub(crate) fn new_context(
     (context, sender)
 }
 
-/// Runs the first controls. If they fail on forked processes, calls `on_repeat` and runs them again on
-/// fresh ones. The recording gets the runs of the reused kinds from `earlier`.
+/// Runs the first controls. The recording gets the runs of the reused kinds from `earlier`.
 pub(crate) fn run_first_controls(
     environment: &Arc<Environment>,
     request: &Request,
     file_logs: Option<&FileLogs>,
     earlier: Option<&Earlier<SavedRecording>>,
     interrupt: &Interrupt,
-    on_repeat: &mut dyn FnMut(),
 ) -> Result<(Context, FirstRuns), ExploreError> {
     if !environment.manifest().messages.can_be_submitted() {
         return Err(RehearsalError::NoSubmit.into());
@@ -258,19 +249,10 @@ pub(crate) fn run_first_controls(
         Ok(runs) => runs.baseline.as_ref().err().map(ToString::to_string),
         Err(error) => Some(error.to_string()),
     };
-    let (mut context, sender) = new_context(environment, request, request.fork);
+    let (mut context, sender) = new_context(environment, request);
     context.file_logs = file_logs.cloned();
-    let mut runs = attempt(&context, sender, earlier.cloned(), interrupt)?;
-    let mut discarded = Refusals::default();
-    if describe_failure(&runs).is_some() && context.has_forked() {
-        on_repeat();
-        let may_fork = false;
-        let (fresh, sender) = new_context(environment, request, may_fork);
-        discarded = std::mem::replace(&mut context, fresh).refused_connections;
-        context.file_logs = file_logs.cloned();
-        runs = attempt(&context, sender, earlier.cloned(), interrupt)?;
-    }
-    let mut refusals = context.refused_connections.fatal(&discarded);
+    let runs = attempt(&context, sender, earlier.cloned(), interrupt)?;
+    let mut refusals = context.refused_connections.fatal();
     // The error of a run starts with its own refusals.
     let error = describe_failure(&runs);
     refusals.retain(|refusal| error.as_ref().is_none_or(|error| !error.contains(refusal)));
@@ -280,7 +262,7 @@ pub(crate) fn run_first_controls(
     Err(ExploreError::Refused { refusals, error })
 }
 
-/// Makes one attempt at the first controls. The outer error means that they did not run to their end.
+/// Runs the first controls to their baseline. The outer error means that they did not run to their end.
 fn attempt(
     context: &Context,
     sender: watch::Sender<Arc<Routine>>,
@@ -332,7 +314,6 @@ async fn derive_baseline(context: &Context, recording: &Recording) -> Result<Bas
             Err(Unavailable::Missing(controls)) => controls,
         };
         for Control { id, runs } in controls {
-            // These runs look for random values, which copies of a snapshot would repeat.
             let result = run_serial(&context.careful(), &runs).await;
             recording
                 .further

@@ -137,7 +137,7 @@ fn replay_live(
     interrupt: &Interrupt,
     on_replay: &mut dyn FnMut(Replay),
 ) -> Result<BTreeSet<String>, ExploreError> {
-    let (mut context, routine) = new_context(environment, request, request.fork);
+    let (mut context, routine) = new_context(environment, request);
     context.file_logs = file_logs;
     let idle_context = context.clone();
     let observe_idle = move |slot: &Slot| slot.block_on(run_controls(&idle_context, &routine, &[]));

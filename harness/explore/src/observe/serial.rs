@@ -418,10 +418,6 @@ impl Client<'_> {
 async fn start(context: &Context, part: Part, setup: &Setup) -> Result<Deployment, RehearsalError> {
     let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
     plan.set_delivery_order(DeliveryOrder::Serial);
-    // This is the restart run. It has no workload, so no expected state comes from it.
-    if setup.messages == 0 && setup.variant == Variant::FIRST {
-        context.lend_snapshots(&mut plan);
-    }
     if setup.is_recorded {
         plan.enable_recording();
     }
@@ -445,7 +441,7 @@ pub(crate) async fn start_all(
     setups: impl Iterator<Item = Setup>,
 ) -> Result<Vec<Deployment>, RehearsalError> {
     let starting = setups.map(async |setup| {
-        let _core = context.starts.admit(|| context.has_forked()).await;
+        let _core = context.starts.admit().await;
         start(context, part, &setup).await
     });
     let mut deployments = Vec::new();

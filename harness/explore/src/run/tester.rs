@@ -271,7 +271,7 @@ impl Tester {
 
     /// Runs one test, and confirms its result if a shortcut may have caused it.
     ///
-    /// The first run is fast: it forks or reuses processes, and leaps over time. The confirmation starts fresh
+    /// The first run is fast: it reuses processes, and leaps over time. The confirmation starts fresh
     /// processes and steps through time, which is slow only because a sweeper needs its turns. So it
     /// may leap too if the system has no sweeper.
     fn test(
@@ -413,19 +413,14 @@ impl Tester {
             };
             let result = trial.run(slot);
             let was_warm = result.as_ref().is_ok_and(|tried| tried.was_warm);
-            let least_shortcut = if context.has_forked() || was_warm {
-                Shortcut::Forked
+            let least_shortcut = if was_warm {
+                Shortcut::Reused
             } else {
                 Shortcut::None
             };
             let Tried { run, judgment, .. } = match result {
                 Ok(result) => result,
-                Err(error @ RehearsalError::Refused { .. }) => {
-                    return Attempted::error(test, &error, Shortcut::None);
-                }
-                // Forking may have caused the error. `Shortcut::Forked` gets it a rerun on fresh
-                // processes.
-                Err(error) => return Attempted::error(test, &error, least_shortcut),
+                Err(error) => return Attempted::error(test, &error, Shortcut::None),
             };
             // Another run might not try that address again, and would then hide the refusal.
             let has_refusal = judgment.assessment.has_refusal();

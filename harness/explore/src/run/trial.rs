@@ -102,7 +102,6 @@ pub(crate) fn plan(context: &Context, load: &Load, test: Option<&TestCase>) -> P
     let mut plan = context.plan(load, load.messages + 1, Variant::FIRST);
     if let Some(test) = test {
         prepare(test, context.manifest(), &mut plan);
-        context.lend_snapshots(&mut plan);
     }
     plan
 }
@@ -292,7 +291,7 @@ impl<'a> Trial<'a> {
         // Careful steps in a run that takes shortcuts mean a confirmation, or `limits.recovery`.
         let _permit = match self.context.stride {
             Stride::Careful if self.context.request.takes_shortcuts() => {
-                self.context.starts.admit(|| false).await
+                self.context.starts.admit().await
             }
             _ => None,
         };

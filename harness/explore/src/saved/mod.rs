@@ -142,7 +142,6 @@ impl Saved {
             command,
             &manifest.name,
             request,
-            request.fork,
             request.reuse,
         ))?);
         let place = (checkout.root(), manifest.path.file_name());

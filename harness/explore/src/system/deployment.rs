@@ -15,7 +15,7 @@ use rehearsal_core::ids::{CallId, Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
     DependencyError, Environment, Housekeeping, LongWait, NotReusable, Passed, Plan, Rehearsal,
-    RehearsalError, RehearsalInfo, Snapshots, Stride, Submission, WaitOptions,
+    RehearsalError, RehearsalInfo, Stride, Submission, WaitOptions,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
@@ -68,9 +68,6 @@ pub(crate) struct Context {
     pub(crate) request: Arc<Request>,
     pub(crate) routine: SharedRoutine,
     pub(crate) stride: Stride,
-    /// Two sets, because two control runs must differ in the values that a process draws at startup.
-    /// `None` if every process starts afresh.
-    pub(crate) snapshots: Option<[Arc<Snapshots>; 2]>,
     pub(crate) timings: Timings,
     /// Empty until the first control runs are over.
     pub(crate) housekeeping: Arc<Housekeeping>,
@@ -96,18 +93,10 @@ impl Context {
     pub(crate) fn careful(&self) -> Self {
         Self {
             stride: Stride::Careful,
-            snapshots: None,
             has_no_sweeper: false,
             on_demand: OnDemand::default(),
             ..self.clone()
         }
-    }
-
-    pub(crate) fn has_forked(&self) -> bool {
-        self.snapshots
-            .iter()
-            .flatten()
-            .any(|snapshots| snapshots.are_in_use())
     }
 
     /// Returns a plan that declares the first `messages` messages of `load`. Database sequences
@@ -127,9 +116,6 @@ impl Context {
             }
         }
         plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant.number()));
-        if let Some(sets) = &self.snapshots {
-            plan.set_snapshots(Arc::clone(&sets[usize::from(variant.number() % 2)]));
-        }
         if let Some(logs) = &self.file_logs {
             plan.set_file_log(logs.of(load));
         }
@@ -140,14 +126,6 @@ impl Context {
             plan.enable_child_tracking();
         }
         plan
-    }
-
-    /// Lets a `plan` of the first variant start each role's second process from the other set. This is not for
-    /// a fault-free run, which must share no snapshot with the run that it is compared with.
-    pub(crate) fn lend_snapshots(&self, plan: &mut Plan) {
-        if let Some([_, other]) = &self.snapshots {
-            plan.set_spare_snapshots(Arc::clone(other));
-        }
     }
 
     /// Returns the header of the rehearsal `name`, and its empty directory.

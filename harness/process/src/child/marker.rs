@@ -49,15 +49,6 @@ impl Marker {
         Self((1 << 62) | ((hash >> 2) & !COUNTER_MASK))
     }
 
-    /// Returns the marker of this run that any user can replace with another, by lowering the limit.
-    pub(crate) fn highest(self) -> Self {
-        Self(self.0 | COUNTER_MASK)
-    }
-
-    pub(crate) fn number(self) -> u64 {
-        self.0
-    }
-
     /// Marks the current process and its future descendants. This only makes system calls, so it is
     /// safe to call between `clone` and `exec`.
     ///
@@ -65,11 +56,6 @@ impl Marker {
     /// below the marker.
     pub(crate) fn apply(self) {
         let _ = crate::kernel::limit_resident_set(self.0);
-    }
-
-    /// Returns the marker of a process, if it has one.
-    pub(crate) fn of(pid: Pid) -> Option<Self> {
-        read(pid).filter(|marker| marker.0 >> 62 == 1)
     }
 
     /// Returns whether a process has exactly this marker.

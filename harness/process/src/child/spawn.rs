@@ -68,16 +68,8 @@ pub(crate) struct Launch {
     /// The marker that identifies the process and its descendants.
     pub(crate) marker: Option<Marker>,
     pub(crate) isolation: Isolation,
-    pub(crate) files: Files,
-}
-
-/// Which files a process can change.
-#[derive(Clone, Debug)]
-pub(crate) enum Files {
-    Unconfined,
-    Confined(Arc<Confinement>),
-    /// See [`Confinement::enter_provisionally`].
-    Provisional(Arc<Confinement>),
+    /// Which files the process can change. `None` means all.
+    pub(crate) files: Option<Arc<Confinement>>,
 }
 
 /// How a process is isolated from the harness, and whether it outlives the harness.
@@ -138,10 +130,8 @@ impl Launch {
         dup2_stdin(&self.stdin)?;
         dup2_stdout(&self.stdout)?;
         dup2_stderr(&self.stderr)?;
-        match &self.files {
-            Files::Unconfined => {}
-            Files::Confined(files) => files.enter()?,
-            Files::Provisional(files) => files.enter_provisionally()?,
+        if let Some(files) = &self.files {
+            files.enter()?;
         }
         if let Some(Account { user, group }) = self.account {
             kernel::change_account(user, group)?;

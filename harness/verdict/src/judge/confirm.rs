@@ -1,6 +1,6 @@
 //! Decides which tests run again without shortcuts.
 //!
-//! A fast wait, or a process that is forked or reused, can make a correct system fail, so damage is reported only after
+//! A fast wait, or a process that is reused, can make a correct system fail, so damage is reported only after
 //! a careful run on fresh processes has shown the same. One such run serves all tests with that damage.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +15,8 @@ use crate::model::outcome::Outcome;
 pub enum Shortcut {
     #[default]
     None,
-    /// The processes were forked or reused, but no wait was fast. A failure needs to be confirmed.
-    Forked,
+    /// The processes were reused, but no wait was fast. A failure needs to be confirmed.
+    Reused,
     /// A wait was fast. A failure needs to be confirmed.
     Hurried,
     /// The state has changed after a leap, perhaps only because a live lease or a watchdog has
@@ -72,24 +72,24 @@ impl Confirmations {
         let rerun = || weigh(&outcome, rerun());
         match (shortcut, outcome.mark) {
             (Shortcut::None, _)
-            | (Shortcut::Forked | Shortcut::Hurried, Mark::Survived | Mark::Unreached) => {
+            | (Shortcut::Reused | Shortcut::Hurried, Mark::Survived | Mark::Unreached) => {
                 return outcome;
             }
             // Another test's rerun vouches only for damage, not for a doubtful pass or for an
             // error.
-            (Shortcut::Decisive, _) | (Shortcut::Forked | Shortcut::Hurried, Mark::Error) => {
+            (Shortcut::Decisive, _) | (Shortcut::Reused | Shortcut::Hurried, Mark::Error) => {
                 return rerun();
             }
-            (Shortcut::Forked | Shortcut::Hurried, _) => {}
+            (Shortcut::Reused | Shortcut::Hurried, _) => {}
         }
         // Find the claim whose rerun can vouch for this test. It may be that of an earlier test.
         let mut claimed = claim(&outcome);
         let verdict = {
             let mut verdicts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            // A forked test can share the rerun of a claim that has the same damage and more. A
+            // A test on reused processes can share the rerun of a claim that has the same damage and more. A
             // hurried test cannot, because a fast wait can miss the repair of just one part of the
             // damage.
-            if shortcut == Shortcut::Forked
+            if shortcut == Shortcut::Reused
                 && outcome.mark.is_failure()
                 && !claimed.0.is_empty()
                 && let Some(wider) = verdicts
@@ -196,8 +196,8 @@ mod tests {
     fn wider_damage_confirms_a_test_without_a_fast_wait() {
         let both = outcome(Kill, "a", &[(Missing, "orders"), (Missing, "mails")]);
         let one = outcome(Kill, "b", &[(Missing, "mails")]);
-        assert_eq!(reruns(&[&both, &one], Shortcut::Forked, &both), 1);
+        assert_eq!(reruns(&[&both, &one], Shortcut::Reused, &both), 1);
         assert_eq!(reruns(&[&both, &one], Shortcut::Hurried, &both), 2);
-        assert_eq!(reruns(&[&one, &both], Shortcut::Forked, &one), 2);
+        assert_eq!(reruns(&[&one, &both], Shortcut::Reused, &one), 2);
     }
 }

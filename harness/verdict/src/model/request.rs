@@ -39,9 +39,6 @@ pub struct Request {
     pub every: bool,
     /// Whether to wait in real time, instead of skipping the time in which nothing runs.
     pub real_time: bool,
-    /// Whether tests may start Python processes as copies of a snapshot.
-    #[serde(skip)]
-    pub fork: bool,
     /// Whether a test may run on the processes of an earlier one.
     #[serde(skip)]
     pub reuse: bool,
@@ -90,7 +87,6 @@ impl Request {
             each_call: false,
             every: false,
             real_time: false,
-            fork: true,
             reuse: true,
             pairs: None,
             point: None,

@@ -72,9 +72,6 @@ impl<'a> ProgressPrinter<'a> {
                 "the results are not saved for later runs: {error}\n"
             )),
             Progress::Controls(reuse) => self.describe_controls(reuse),
-            Progress::FreshControls => {
-                "a control run failed, so all of them run again without forking\n".to_owned()
-            }
             Progress::NoReuse { kind, reason } => {
                 let tests = kind.map_or_else(String::new, |kind| format!(" of `{kind}`"));
                 printable(&format!(

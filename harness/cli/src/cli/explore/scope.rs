@@ -218,7 +218,6 @@ pub(super) fn build_request(
         real_time: scope.real_time,
         point: arguments.point.clone(),
         only: Vec::new(),
-        fork: !arguments.no_fork,
         reuse: !arguments.no_reuse,
         inspect: arguments.inspect,
         measures_cpu: arguments.timings,

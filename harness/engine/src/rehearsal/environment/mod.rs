@@ -51,7 +51,6 @@ use rehearsal_manifest::StageTrigger;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
-use rehearsal_process::snapshot::Snapshots;
 use rehearsal_process::{
     Child, Disks, Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables,
     WatchdogCommand,
@@ -114,11 +113,6 @@ enum PreparedFrom {
 }
 
 impl Environment {
-    /// Returns an empty set of snapshots for the processes of this run.
-    pub fn snapshots(&self) -> Snapshots {
-        Snapshots::new(self.registry().clone())
-    }
-
     /// Cleans up after interrupted runs, builds the system, starts the servers and prepares the
     /// template databases. Each rehearsal later gets a copy of those databases. Progress messages
     /// are sent to `report`.
@@ -503,7 +497,7 @@ impl Environment {
         stubs: BTreeMap<DependencyName, Arc<Stub>>,
         requests: ExternalRequests,
     ) -> Result<Dependencies, EnvironmentError> {
-        let files = Files::for_rehearsal(&self.protection, self.registry(), plan.snapshots())?;
+        let files = Files::for_rehearsal(&self.protection, self.registry())?;
         let files = Arc::new(files);
         if let Some(directory) = files.scratch() {
             settings.insert(SCRATCH.to_owned(), directory.display().to_string());

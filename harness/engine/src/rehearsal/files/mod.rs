@@ -21,7 +21,6 @@ use rehearsal_containment::{Change, Confinement, Layers, Tree, View};
 use rehearsal_core::private_dir::remove_tree;
 use rehearsal_core::state::{PROJECT, SCRATCH, Store, StoreKind, TEMPORARY};
 use rehearsal_manifest::sample::Content;
-use rehearsal_process::snapshot::Snapshots;
 use rehearsal_process::{JAVA_OPTIONS, ProcessSpec, Registry};
 
 pub use self::protection::FilesError;
@@ -62,13 +61,11 @@ struct Saved {
 }
 
 impl Files {
-    /// Creates the files of a rehearsal, if possible with a scratch directory that `snapshots` know.
     pub(super) fn for_rehearsal(
         protection: &Arc<Protection>,
         registry: &Registry,
-        snapshots: Option<Arc<Snapshots>>,
     ) -> Result<Self, FilesError> {
-        let scratch = (protection.uses_scratch()).then(|| Scratch::create(registry, snapshots));
+        let scratch = (protection.uses_scratch()).then(|| Scratch::create(registry));
         let scratch = scratch.transpose().map_err(FilesError::Create)?;
         Self::create(protection, Layers::Prepared, scratch)
     }
@@ -131,7 +128,7 @@ impl Files {
         spec.environment
             .entry("TMPDIR".into())
             .or_insert_with(|| temporary.into());
-        // The JVM ignores `TMPDIR`. Any other process keeps its options, because they select its snapshot.
+        // The JVM ignores `TMPDIR`.
         if spec.program.ends_with("java") {
             let options = spec.environment.entry(JAVA_OPTIONS.into()).or_default();
             *options = format!(
@@ -146,20 +143,6 @@ impl Files {
     /// Returns whether a process can create files in `/tmp`, whatever `TMPDIR` says.
     pub(super) fn has_usual_temporary(&self) -> bool {
         self.temporary.is_none()
-    }
-
-    /// Returns whether a file in the view has been written or deleted.
-    pub(super) fn has_changed(&self) -> bool {
-        let Some(view) = self.view() else {
-            return false;
-        };
-        // A socket or a directory alone is what many servers leave at each start.
-        let is_change = |change: &Change| {
-            let is_deleted = view.tree().locate(&change.path).symlink_metadata().is_err();
-            is_deleted || !records::files_at(&view.tree(), change).is_empty()
-        };
-        view.changes()
-            .map_or(true, |changes| changes.iter().any(is_change))
     }
 
     /// Notes that the processes are ready.

@@ -23,7 +23,7 @@ fn launch(command: &[&str], directory: &Path, path: Option<&str>) -> Launch {
         memory: None,
         marker: None,
         isolation: Isolation::Group,
-        files: Files::Unconfined,
+        files: None,
     }
 }
 
