@@ -142,7 +142,7 @@ fn add_most_varied(directory: &Path, store: &mut Store) -> Result<(), HarvestErr
             .push((path, reach));
     }
     for calls in jobs.values() {
-        let reach = Vec::from_iter(calls.iter().map(|(_, reach)| reach));
+        let reach: Vec<_> = calls.iter().map(|(_, reach)| reach).collect();
         for index in most_varied(&reach, store.limit()) {
             let found = Found::read(&calls[index].0)?;
             if let Some((name, request)) = store.add(&found.sample)?.zip(found.fallback) {
@@ -168,7 +168,7 @@ fn settings(manifest: &Manifest) -> Option<Value> {
             "broker": name.as_str(),
             "protocol": dependency.protocol.key(),
             "queues": library.queues,
-            "aliases": BTreeMap::from_iter(library.queues.iter().map(|queue| (queue, library.alias(queue)))),
+            "aliases": library.queues.iter().map(|queue| (queue, library.alias(queue))).collect::<BTreeMap<_, _>>(),
             "database": database.map(|database| database.protocol.key()),
             "project": Path::new(".").join(&manifest.root).canonicalize().ok(),
             "has_scratch": manifest.uses_scratch,

@@ -186,9 +186,8 @@ impl Client {
                 (true, false) => return Ok(setup_values(&output)),
                 // Its command line has a whole script.
                 (false, true) => {
-                    let error = result.stderr.trim().lines();
-                    let error = Vec::from_iter(error.rev().take(MAX_LOGIN_LINES));
-                    let error = Vec::from_iter(error.into_iter().rev()).join("\n");
+                    let lines: Vec<_> = result.stderr.trim().lines().collect();
+                    let error = lines[lines.len().saturating_sub(MAX_LOGIN_LINES)..].join("\n");
                     return Err(RehearsalError::Login(format!(
                         "{}\n{error}",
                         result.outcome
@@ -890,7 +889,7 @@ mod tests {
         let saved = saved.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let headers = with_login(&saved.into(), Some(&login));
         assert_eq!(
-            Vec::from_iter(headers.values()),
+            headers.values().collect::<Vec<_>>(),
             ["Token new", "csrf=0; session=1"]
         );
     }

@@ -29,6 +29,7 @@ use crate::system::timings::Part;
 
 /// What one sample has done on the real deployment.
 #[derive(Clone, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Replay {
     /// The name of the sample.
     pub name: String,
