@@ -60,7 +60,7 @@ pub(super) struct ExploreArguments {
     /// Keep the deployment of --point running after the test, and print its addresses
     #[arg(long, requires = "point")]
     inspect: bool,
-    /// Give every test its own processes, instead of keeping them running between tests
+    /// Give every test its own processes. To ignore saved results, use `--no-cache`
     #[arg(long)]
     no_reuse: bool,
     /// Show where the time went, and why tests skipped to the horizon

@@ -379,7 +379,7 @@ impl Comparison<'_> {
             }
         }
         for kind in unsaved {
-            reuse.rerun(&kind, "they are new".to_owned());
+            reuse.rerun(&kind, "they have no saved results".to_owned());
         }
         reuse
     }
@@ -494,7 +494,7 @@ mod tests {
         );
         assert_eq!(
             choose(|batch, _| drop(batch.workloads.remove(0))),
-            ["the tests of `pay`, because they are new"]
+            ["the tests of `pay`, because they have no saved results"]
         );
     }
 }

@@ -294,7 +294,7 @@ fn describe_stop(fault: FaultKind) -> &'static str {
     match fault {
         FaultKind::Terminate => "gets SIGTERM",
         FaultKind::KillChild => "loses a child process",
-        FaultKind::LongKill => "dies for minutes",
+        FaultKind::LongKill => "stays down for minutes if it dies",
         _ => "dies",
     }
 }
