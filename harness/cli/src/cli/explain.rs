@@ -28,6 +28,7 @@ const SHAPES: &[Page] = pages!["shapes":
     "error-not-retried",
     "no-timeout",
     "blocked-queue",
+    "not-resumed",
     "lost-update",
     "check-then-act",
     "write-skew",

@@ -271,8 +271,15 @@ impl Client {
     /// Returns whether messages must be submitted one at a time, because there is a FIFO queue or a
     /// fault that targets a submission.
     pub fn submits_in_order(&self) -> bool {
-        let mut dependencies = self.manifest.dependencies.values();
-        let has_fifo = dependencies.any(|dependency| dependency.config.is_ordered());
+        let has_fifo = self
+            .manifest
+            .queues()
+            .into_iter()
+            .any(|(dependency, queue)| {
+                self.manifest.dependencies[dependency]
+                    .config
+                    .is_ordered(queue)
+            });
         has_fifo || self.coordinator.log().has_submission_fault()
     }
 

@@ -463,7 +463,7 @@ impl<'a> Trial<'a> {
     ///
     /// 1. Submits the workload and injects the faults.
     /// 2. Waits for the recovery.
-    /// 3. Submits the follow-up message, if the test may still pass or had a permanent error.
+    /// 3. Submits the follow-up message, if the test may still pass, or its fault can block later jobs.
     /// 4. Watches for late effects, if the test may still pass.
     async fn observe(
         &self,
@@ -516,16 +516,16 @@ impl<'a> Trial<'a> {
             .collect();
         // Further controls run only after this deployment has ended. A difference that they could
         // explain must not cost the test its remaining checks.
-        let (may_pass, is_refused) = self.ask(deployment, &recovered, &start, |standing| {
+        let (may_pass, may_block) = self.ask(deployment, &recovered, &start, |standing| {
             (
                 standing.may_pass() && hits.iter().all(Option::is_some),
-                standing.is_refused(),
+                standing.is_refused() || self.judge.has_outage_in_job(),
             )
         });
         let mut follow_up = None;
         let mut is_blocked = false;
         if let Some(workload) = with_follow_up
-            && (may_pass || is_refused)
+            && (may_pass || may_block)
         {
             start.followed_up = Some(deployment.now());
             is_blocked = self
@@ -570,7 +570,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Submits the last message of `workload`. Returns whether a permanent error for the first
-    /// message has blocked it.
+    /// message, or an outage, has blocked it.
     async fn submit_follow_up(
         &self,
         injector: &FaultPhase<'_>,
@@ -584,7 +584,7 @@ impl<'a> Trial<'a> {
         if let Some(test) = self
             .judge
             .test
-            .filter(|test| test.fault == FaultKind::PermanentError)
+            .filter(|test| matches!(test.fault, FaultKind::PermanentError | FaultKind::Outage))
             && let Some(point) = test.site.crash_point()
         {
             let digests = |calls: &[AnsweredCall]| -> BTreeSet<u64> {
@@ -597,7 +597,7 @@ impl<'a> Trial<'a> {
             };
             let next = digests(&workload.runs[0].next_calls);
             // The error must end if the harness cannot tell the requests of two messages apart.
-            if next.is_disjoint(&digests(&workload.runs[0].calls)) {
+            if test.fault.dooms_job() && next.is_disjoint(&digests(&workload.runs[0].calls)) {
                 refusal = injector.narrow_error(test, injected.faults[0]);
             }
             deployment.rehearsal().disarm(injected.faults[0]);

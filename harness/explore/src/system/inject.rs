@@ -167,10 +167,7 @@ fn engine_fault(
         ),
         FaultKind::Duplicated => Effect::Duplicate,
         FaultKind::KillChild => Effect::KillChild,
-        FaultKind::BadMessage
-        | FaultKind::CancelConsumer
-        | FaultKind::Reordered
-        | FaultKind::Outage => return None,
+        FaultKind::BadMessage | FaultKind::CancelConsumer | FaultKind::Reordered => return None,
         // Nothing could release a hold, because a test gets its deployment only once that is ready.
         FaultKind::Race if part.races_at_startup() => Effect::Delay(STARTUP_HOLD),
         FaultKind::Redelivered
@@ -178,6 +175,7 @@ fn engine_fault(
         | FaultKind::Hang
         | FaultKind::Rebalance
         | FaultKind::Paused
+        | FaultKind::Outage
         | FaultKind::Restart => Effect::Hold(None),
     };
     let times = match point.nth {
@@ -246,10 +244,8 @@ impl FaultPhase<'_> {
             injected.rejection = self.submit(1, messages).await?;
             return Ok(injected);
         }
-        if test.fault == FaultKind::Outage {
-            injected
-                .notes
-                .extend(self.outage(test.site.dependency()).await?);
+        if let (FaultKind::Outage, Site::BeforeWorkload(dependency)) = (test.fault, &test.site) {
+            injected.notes.extend(self.outage(dependency, None).await?);
             injected.rejection = self.submit(1, messages).await?;
             return Ok(injected);
         }
@@ -434,8 +430,13 @@ impl FaultPhase<'_> {
         Ok(rejection)
     }
 
-    /// Lets `dependency` refuse connections for a while. Returns a note if that was shorter than planned.
-    async fn outage(&self, dependency: &DependencyName) -> Result<Option<String>, RehearsalError> {
+    /// Lets `dependency` refuse connections for a while. That fails the call which `hold` has stopped.
+    /// Returns a note if the outage was shorter than planned.
+    async fn outage(
+        &self,
+        dependency: &DependencyName,
+        hold: Option<FaultId>,
+    ) -> Result<Option<String>, RehearsalError> {
         let rehearsal = self.deployment.rehearsal();
         // An orchestrator backs off from a process that keeps exiting, and does not give up on it.
         rehearsal.suspend_restarts(true);
@@ -449,6 +450,9 @@ impl FaultPhase<'_> {
                     ..fault
                 })
                 .await;
+        }
+        if let Some(hold) = hold {
+            rehearsal.disarm(hold);
         }
         let note = self.pass_downtime().await;
         rehearsal.end_outages(dependency).await;
@@ -465,7 +469,8 @@ impl FaultPhase<'_> {
     async fn pass_downtime(&self) -> Option<String> {
         let deployment = self.deployment;
         let limits = &deployment.manifest().limits;
-        let (began, really_began) = (deployment.now(), now());
+        let began = deployment.now();
+        let really_began = now();
         while deployment.now() - began < DOWNTIME {
             let patience = if deployment.waits_in_real_time() {
                 limits.observe
@@ -589,6 +594,10 @@ impl FaultPhase<'_> {
             FaultKind::Restart => {
                 let restarted = rehearsal.restart_dependency(part.site.dependency()).await;
                 restarted.map(|()| None)
+            }
+            FaultKind::Outage => {
+                notes.extend(self.outage(part.site.dependency(), Some(fault)).await?);
+                return Ok(None);
             }
             FaultKind::LongKill => {
                 notes.extend(self.pass_downtime().await);

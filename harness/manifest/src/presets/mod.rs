@@ -164,6 +164,8 @@ pub enum Shape {
     NoTimeout,
     /// A job that cannot succeed keeps later jobs from running.
     BlockedQueue,
+    /// A worker stays alive after an outage, but does no more work.
+    NotResumed,
     /// Two actors read a value, and each writes back its own change.
     LostUpdate,
     /// An actor acts on a condition that another one has changed.
@@ -184,7 +186,7 @@ pub enum Shape {
 
 impl Shape {
     /// All shapes, in the order in which `rehearse explain` lists them.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::AcknowledgedTooEarly,
         Self::MarkedTooEarly,
         Self::TwoWrites,
@@ -194,6 +196,7 @@ impl Shape {
         Self::ErrorNotRetried,
         Self::NoTimeout,
         Self::BlockedQueue,
+        Self::NotResumed,
         Self::LostUpdate,
         Self::CheckThenAct,
         Self::WriteSkew,
@@ -216,6 +219,7 @@ impl Shape {
             Self::ErrorNotRetried => "error-not-retried",
             Self::NoTimeout => "no-timeout",
             Self::BlockedQueue => "blocked-queue",
+            Self::NotResumed => "not-resumed",
             Self::LostUpdate => "lost-update",
             Self::CheckThenAct => "check-then-act",
             Self::WriteSkew => "write-skew",

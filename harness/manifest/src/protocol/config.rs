@@ -92,8 +92,8 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns whether any queue guarantees FIFO delivery.
-    fn is_ordered(&self) -> bool {
+    /// Returns whether `queue` guarantees FIFO delivery.
+    fn is_ordered(&self, _queue: &str) -> bool {
         false
     }
 

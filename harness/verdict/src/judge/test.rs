@@ -282,6 +282,12 @@ impl<'a> Judge<'a> {
         result.second_chance =
             self.judge_second_run(observed, &standings.recovered, &mut comparison)?;
         self.assess(observed, &standings, comparison, result);
+        if self.has_not_resumed(observed, calls) {
+            let text = "after the outage, the work of a new message never began";
+            result
+                .assessment
+                .add(Mark::Stuck, ReasonId::NotResumed, text);
+        }
         result.notes.extend(self.late_kill(observed, calls));
         note_incidents(run, observed.began(), self.workload.load.is_race, result);
         let work = &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
@@ -507,7 +513,7 @@ impl<'a> Judge<'a> {
             .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
         Allowances {
             excuse: self.excuse(circumstances),
-            repeats: self.allowed_repeats(&circumstances.hit_counts),
+            repeats: self.allowed_repeats(&circumstances.hit_counts, calls),
             doomed,
             is_queued_hold: race.is_some_and(|(point, other)| {
                 is_queued_hold(self.flow, point, self.behavior.flow_of(Some(other)))
@@ -540,7 +546,7 @@ impl<'a> Judge<'a> {
 
     /// Returns the requests that `delivery: at-least-once` allows the system to repeat, once for
     /// each time that a fault was triggered.
-    fn allowed_repeats(&self, hit_counts: &[usize]) -> Vec<&'a FlowCall> {
+    fn allowed_repeats(&self, hit_counts: &[usize], calls: &[AnsweredCall]) -> Vec<&'a FlowCall> {
         let parts = self
             .test
             .into_iter()
@@ -548,8 +554,17 @@ impl<'a> Judge<'a> {
             .zip(hit_counts);
         let repeats = parts.filter_map(|(part, hits)| {
             let request = self.flow.repeatable_request(part)?;
+            // An outage fails every attempt, although only the first triggers it.
+            let hits = if part.fault == FaultKind::Outage {
+                calls
+                    .iter()
+                    .filter(|answered| request.call.covers(&answered.call.normalized))
+                    .count()
+            } else {
+                *hits
+            };
             let service = self.manifest().dependencies.get(&request.call.dependency)?;
-            service.is_at_least_once.then(|| vec![request; *hits])
+            service.is_at_least_once.then(|| vec![request; hits])
         });
         repeats.flatten().collect()
     }
@@ -614,8 +629,16 @@ impl<'a> Judge<'a> {
         test.is_some_and(|test| {
             // A second copy of a sample works on the same rows, and so shows little.
             is_forced
+                || self.has_outage_in_job()
                 || !self.workload.load.is_sample()
                     && test.parts().any(|part| !part.fault.stops_process())
+        })
+    }
+
+    /// Returns whether an outage hits the job. Only another message then shows whether its worker resumes.
+    pub fn has_outage_in_job(&self) -> bool {
+        self.test.is_some_and(|test| {
+            test.fault == FaultKind::Outage && test.site.crash_point().is_some()
         })
     }
 
@@ -774,7 +797,7 @@ impl<'a> Judge<'a> {
                 .assessment
                 .add(Mark::Stuck, ReasonId::NoTimeout, text);
         }
-        if observed.is_blocked {
+        if observed.is_blocked && !self.has_outage_in_job() {
             result.assessment.add(
                 Mark::Stuck,
                 ReasonId::BlockedQueue,
@@ -795,6 +818,21 @@ impl<'a> Judge<'a> {
         result.comparison = comparison;
     }
 
+    /// Returns whether the test is an outage after which a worker has ignored a new message.
+    fn has_not_resumed(&self, observed: &Observed, calls: &[AnsweredCall]) -> bool {
+        if self.has_outage_in_job() {
+            return observed.is_blocked;
+        }
+        let has_delivery = |calls: &[AnsweredCall]| calls.iter().any(|call| call.received > 0);
+        self.test
+            .is_some_and(|test| test.fault == FaultKind::Outage)
+            && observed.injected.rejection.is_none()
+            && has_delivery(&self.workload.runs[0].calls)
+            && !has_delivery(
+                &calls[calls.partition_point(|call| call.answered < observed.submitted)..],
+            )
+    }
+
     /// Adds how long the recovery took, and what limits a result after skipped time.
     fn assess_time(&self, observed: &Observed, standing: &Standing<'_>, result: &mut Judgment) {
         let fault = observed.hits.iter().flatten().next();
@@ -806,7 +844,9 @@ impl<'a> Judge<'a> {
             .sum();
         let is_known = delay.is_zero() || !observed.has_hurried;
         let delay = match self.test {
-            Some(test) if test.fault == FaultKind::LongKill => delay + DOWNTIME,
+            Some(test) if matches!(test.fault, FaultKind::LongKill | FaultKind::Outage) => {
+                delay + DOWNTIME
+            }
             _ => delay,
         };
         result.recovery = fault

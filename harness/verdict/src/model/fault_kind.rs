@@ -48,7 +48,7 @@ pub enum FaultKind {
     Rebalance,
     /// Two messages that write the same row are delivered in the opposite order.
     Reordered,
-    /// The dependency refuses connections for minutes, and then returns.
+    /// The dependency refuses connections for minutes, from a job's first call to it, and then returns.
     Outage,
     /// The process is killed with SIGKILL, and restarts only after minutes.
     LongKill,
@@ -152,7 +152,7 @@ impl FaultKind {
     ];
 
     /// The faults that cause most of the bugs that teams report.
-    pub const DEFAULT: [Self; 8] = [
+    pub const DEFAULT: [Self; 10] = [
         Self::Kill,
         Self::LostReply,
         Self::Rejected,
@@ -161,6 +161,8 @@ impl FaultKind {
         Self::Hang,
         Self::PermanentError,
         Self::Reordered,
+        Self::Outage,
+        Self::LongKill,
     ];
 
     /// Returns the default faults. `every` is whether each is to be injected on every attempt.
@@ -213,7 +215,7 @@ impl FaultKind {
         self.hits_retries()
             || matches!(
                 self,
-                Self::LostRequest | Self::LostReply | Self::Rejected | Self::Hang
+                Self::LostRequest | Self::LostReply | Self::Rejected | Self::Hang | Self::Outage
             )
     }
 

@@ -670,9 +670,10 @@ impl Flow {
     /// Returns the name of the job or the route that `test` hits. Without either, it is the name of the
     /// process. It does not depend on the number of a sample.
     pub(crate) fn job_at(&self, test: &TestCase) -> String {
-        // An outage lies before all calls, and shows in the first job.
+        // An outage of the idle system lies before all calls, and shows in the first job.
         let first = self.calls.iter().find(|call| call.kind.is_delivery());
-        let first = first.filter(|_| test.fault == FaultKind::Outage);
+        let first =
+            first.filter(|_| test.fault == FaultKind::Outage && test.site.crash_point().is_none());
         let process = first.map_or(test.site.owner(), |call| call.process.as_str());
         let delivery = first.or_else(|| self.delivery_before(test));
         let route = self.route.as_ref().filter(|(server, _)| {

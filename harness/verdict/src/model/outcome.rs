@@ -139,6 +139,8 @@ pub enum ReasonId {
     NoTimeout,
     /// After a permanent error, the next message never got as far as the refused call.
     BlockedQueue,
+    /// After an outage, the work of a new message never began.
+    NotResumed,
     /// The recovery took longer than `limits.recovery`.
     SlowRecovery,
     /// The database aborted a statement to end a deadlock.
@@ -151,7 +153,7 @@ pub enum ReasonId {
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 16] = [
+    const OWN: [Self; 17] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -164,6 +166,7 @@ impl ReasonId {
         Self::RefusedWrite,
         Self::NoTimeout,
         Self::BlockedQueue,
+        Self::NotResumed,
         Self::SlowRecovery,
         Self::Deadlock,
         Self::UniqueViolation,
@@ -187,6 +190,7 @@ impl ReasonId {
             Self::RefusedWrite => "refused-write",
             Self::NoTimeout => "no-timeout",
             Self::BlockedQueue => "blocked-queue",
+            Self::NotResumed => "not-resumed",
             Self::SlowRecovery => "slow-recovery",
             Self::Deadlock => "deadlock",
             Self::UniqueViolation => "unique-violation",

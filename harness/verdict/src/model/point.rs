@@ -323,7 +323,8 @@ impl TestCase {
 
     /// Returns whether the system may respond to the fault by giving up on a message.
     pub fn is_persistent(&self) -> bool {
-        self.every || self.fault.hits_retries() || self.fault.dooms_job()
+        let outlasts_retries = self.fault == FaultKind::Outage && self.site.crash_point().is_some();
+        self.every || self.fault.hits_retries() || self.fault.dooms_job() || outlasts_retries
     }
 }
 

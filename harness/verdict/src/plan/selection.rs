@@ -33,10 +33,11 @@ pub(crate) fn reduce(plan: &mut TestPlan) {
     let mut is_kept: Vec<bool> = all
         .iter()
         .map(|test| {
-            !is_repeated_job(test, plan)
-                && !is_late_in_loop(test)
-                && selection.admit(test, plan.flow_of(test))
-                && !is_in_middleware(test, &all, plan)
+            test.fault.is_system_wide()
+                || !is_repeated_job(test, plan)
+                    && !is_late_in_loop(test)
+                    && selection.admit(test, plan.flow_of(test))
+                    && !is_in_middleware(test, &all, plan)
         })
         .collect();
     // A fault that was asked for must be tried on each process, even on one that only reads.

@@ -1,11 +1,11 @@
 //! Plans the faults that have a few tests for the whole system.
 
 use rehearsal_core::ids::{DependencyName, RoleName};
-use rehearsal_manifest::{Manifest, Submit};
+use rehearsal_manifest::{Manifest, OPERATOR, Submit};
 
 use super::Planner;
 use crate::model::fault_kind::FaultKind;
-use crate::model::flow::{Flow, FlowCall};
+use crate::model::flow::{CallKind, Flow, FlowCall};
 use crate::model::point::{CrashPoint, Site, TestCase};
 use crate::model::trace::Trace;
 
@@ -21,31 +21,26 @@ pub(super) fn tests_of(
         .take_while(|other| other.kind != flow.kind)
         .count();
     let (earlier, rest) = flows.split_at(position);
-    let earlier_calls = || earlier.iter().flat_map(|flow| &flow.calls);
     match planner.fault {
         FaultKind::Outage => {
-            let dependencies = planner.manifest().dependencies.iter();
+            let dependencies = planner.manifest().dependencies.keys();
             dependencies
-                // Nothing keeps a connection to these, so an idle system would not notice.
-                .filter(|(_, declared)| {
-                    !declared.protocol.is_service() && !declared.protocol.has_objects()
+                .filter(|name| {
+                    flow_for_outage(flows, name).is_some_and(|own| own.kind == flow.kind)
                 })
-                .filter(|(name, _)| {
-                    let is_to_it = |call: &FlowCall| call.call.dependency == **name;
-                    flow.calls.iter().any(is_to_it) && !earlier_calls().any(is_to_it)
-                })
-                .map(|(name, _)| {
-                    planner.at(
-                        Site::BeforeWorkload(name.clone()),
-                        "before the workload".to_owned(),
-                    )
-                })
+                .filter_map(|name| outage(planner, name, trace, flow))
                 .collect()
         }
         FaultKind::LongKill => {
+            let has_worked = |role: &RoleName| {
+                let mut calls = earlier
+                    .iter()
+                    .flat_map(|flow| flow.calls_of(role.as_str()).map(move |call| (flow, call)));
+                calls.any(|(flow, call)| is_background(flow, call))
+            };
             let roles = planner.roles().into_iter();
             roles
-                .filter(|role| earlier_calls().all(|call| call.process != **role))
+                .filter(|role| !has_worked(role))
                 .filter_map(|role| long_kill(planner, role, trace))
                 .collect()
         }
@@ -58,24 +53,87 @@ pub(super) fn tests_of(
     }
 }
 
+/// Returns whether `call` belongs to a job, a relay or a scheduler, and not to a request.
+fn is_background(flow: &Flow, call: &FlowCall) -> bool {
+    let mut earlier = flow
+        .calls_of(call.process.as_str())
+        .take_while(|other| !std::ptr::eq(*other, call));
+    call.process.as_str() != OPERATOR
+        && (!flow.servers.contains(&call.process) || earlier.any(|other| other.kind.is_delivery()))
+}
+
+/// Returns whether an outage of `dependency` that begins at `call` hits accepted work. At a call of the
+/// queue itself, it would show only what a single error does.
+fn meets_job(flow: &Flow, call: &FlowCall, dependency: &DependencyName) -> bool {
+    call.call.dependency == *dependency
+        && !call.kind.is_delivery()
+        && call.kind != CallKind::Acknowledge
+        && !flow.is_library_call(call)
+        && is_background(flow, call)
+}
+
+/// Returns the first flow in which a job uses `dependency`, or else the first that uses it at all.
+fn flow_for_outage<'f>(flows: &'f [Flow], dependency: &DependencyName) -> Option<&'f Flow> {
+    let has_job = |flow: &&Flow| {
+        flow.calls
+            .iter()
+            .any(|call| meets_job(flow, call, dependency))
+    };
+    let uses = |flow: &&Flow| {
+        flow.calls
+            .iter()
+            .any(|call| call.call.dependency == *dependency)
+    };
+    flows
+        .iter()
+        .find(has_job)
+        .or_else(|| flows.iter().find(uses))
+}
+
+/// Returns the outage that begins at a job's first call to `dependency`. Without such a call, it hits
+/// the idle system.
+fn outage(
+    planner: &Planner<'_>,
+    dependency: &DependencyName,
+    trace: &Trace,
+    flow: &Flow,
+) -> Option<TestCase> {
+    let roles = planner.roles();
+    let is_start = |point: &&CrashPoint| {
+        let call = flow.up_to(point).and_then(|mut calls| calls.pop());
+        point.reply.is_none()
+            && roles.contains(&&point.process)
+            && call.is_some_and(|call| meets_job(flow, call, dependency))
+    };
+    if let Some(point) = trace.points().iter().find(is_start) {
+        return Some(planner.at_call(&[point]));
+    }
+    // Nothing keeps a connection to a service or an object store, so an idle system would not notice.
+    let protocol = planner.manifest().protocol_of(dependency);
+    (!protocol.is_service() && !protocol.has_objects()).then(|| {
+        planner.at(
+            Site::BeforeWorkload(dependency.clone()),
+            "before the workload".to_owned(),
+        )
+    })
+}
+
 /// Returns the last kill of `role` that leaves its message unfinished. By then, the job has taken all the
 /// locks and markers that can expire before its next attempt.
 fn long_kill(planner: &Planner<'_>, role: &RoleName, trace: &Trace) -> Option<TestCase> {
-    // A client waits for its server in real time.
-    if planner.manifest().processes[role].listens {
-        return None;
-    }
     let has_files = false;
     let mut kills = planner.at_calls(role, trace, has_files);
     let holds_message = |test: &TestCase| {
         let mut steps = trace.steps.iter();
         steps.any(|step| Some(&step.point) == test.site.crash_point() && step.holds_message)
     };
-    // A relay or a scheduler has no message, and its last call ends its work.
-    let index = kills
-        .iter()
-        .rposition(holds_message)
-        .unwrap_or(kills.len().saturating_sub(2));
+    let index = match kills.iter().rposition(holds_message) {
+        Some(index) => index,
+        // This is a request, whose client would wait in real time.
+        None if planner.manifest().processes[role].listens => return None,
+        // A relay or a scheduler has no message, and its last call ends its work.
+        None => kills.len().saturating_sub(2),
+    };
     (index < kills.len()).then(|| kills.swap_remove(index))
 }
 
@@ -118,7 +176,7 @@ fn unordered_queue<'m>(
     };
     let is_ordered = manifest.dependencies[&submit.dependency]
         .config
-        .is_ordered();
+        .is_ordered(&submit.queue);
     (!is_ordered).then_some((&submit.dependency, &submit.queue))
 }
 
@@ -145,6 +203,19 @@ fn updated_columns(call: &FlowCall) -> impl Iterator<Item = (&String, &String)> 
 mod tests {
     use super::*;
     use crate::for_tests::{flow, test};
+
+    #[test]
+    fn outage_belongs_to_the_first_kind_whose_job_uses_the_dependency() {
+        let flows = [flow("take"), flow("take, update builds set status = ?")];
+        let chosen = |call: &FlowCall| {
+            flow_for_outage(&flows, &call.call.dependency)
+                .unwrap()
+                .calls
+                .len()
+        };
+        assert_eq!(chosen(&flows[1].calls[0]), 1);
+        assert_eq!(chosen(&flows[1].calls[1]), 2);
+    }
 
     #[test]
     fn only_an_update_of_a_shared_column_is_reordered() {

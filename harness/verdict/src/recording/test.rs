@@ -104,7 +104,7 @@ pub struct Observed {
     /// Whether the state was right until the watch for late effects, so that any damage comes from a
     /// timer that the fault has started.
     pub was_right_at_first: bool,
-    /// See [`ReasonId::BlockedQueue`].
+    /// See [`ReasonId::BlockedQueue`] and [`ReasonId::NotResumed`].
     pub is_blocked: bool,
     /// Whether any wait was fast.
     pub has_hurried: bool,

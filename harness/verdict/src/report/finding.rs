@@ -19,7 +19,7 @@ use rehearsal_run::finding::Severity;
 
 use crate::compare::{Difference, DifferenceKind, Extra, looks_like_bookkeeping};
 use crate::judge::damage::{DamageKey, Damaged, Trigger, Window, damage, windows};
-use crate::model::fault_kind::FaultKind::Race;
+use crate::model::fault_kind::FaultKind::{Outage, Race};
 use crate::model::flow::{Flow, FlowCall, table_of};
 use crate::model::mark::Mark;
 use crate::model::outcome::{Outcome, SecondChance};
@@ -761,8 +761,9 @@ impl<'a> Group<'a> {
             ..
         } = self.explainer();
         let cause = diagnosis.cause.filter(|_| with_cause);
-        let fix = cause.map(|(shape, blamed)| {
-            wording::fix(shape, wording::Medium::of(flow, blamed)).to_owned()
+        let fix = cause.map(|(shape, blamed)| match (shape, window.trigger.fault) {
+            (Shape::ErrorNotRetried, Outage) => wording::RETRY_LONGER.to_owned(),
+            _ => wording::fix(shape, wording::Medium::of(flow, blamed)).to_owned(),
         });
         let kafka = kafka::Suspects::new(flow, window.example(), cause);
         let (kafka_cause, kafka_fix) = kafka.explain().unzip();

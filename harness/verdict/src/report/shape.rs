@@ -77,6 +77,14 @@ impl<'a> Diagnosis<'a> {
     /// Finds the cause of `window` and its owner. The application is the owner unless a library's
     /// known window, a library's failed call or a trade-off explains the damage.
     pub(crate) fn new(flow: &'a Flow, window: &Window<'_>) -> Self {
+        if window.example().has_reason(ReasonId::NotResumed) {
+            let delivery = || flow.calls.iter().find(|call| call.kind.is_delivery());
+            let blamed = flow.target(&window.example().test).or_else(delivery);
+            return Self {
+                cause: blamed.map(|call| (Shape::NotResumed, call)),
+                owner: Owner::Application,
+            };
+        }
         let mut cause = Suspects::new(flow, window).and_then(|suspects| suspects.cause());
         let mut owner = cause.and_then(|(shape, call)| library_owner(flow, shape, call));
         // A library that never takes over a dead worker's job may later fail it. The job is then lost
@@ -339,6 +347,12 @@ impl<'a, 'w> Suspects<'a, 'w> {
     }
 
     fn loss(&self) -> Option<Symptom<'a, 'w>> {
+        // The retries that an outage refuses make no call. If there were any, they have ended too early.
+        if self.window.trigger.fault == FaultKind::Outage
+            && self.count_after_fault(self.target()?) <= 1
+        {
+            return Some(Symptom::GivenUp);
+        }
         let is_retried = self.is_retried();
         if let Some(removal) = self.removal().filter(|_| !is_retried) {
             return Some(Symptom::Dropped(removal));

@@ -33,6 +33,7 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>, jobs: &[String]) -> String
     let damage = match window.difference() {
         _ if example.mark == Mark::Inconclusive => "has an unknown result".to_owned(),
         _ if example.has_reason(ReasonId::BlockedQueue) => "blocks later jobs".to_owned(),
+        _ if example.has_reason(ReasonId::NotResumed) => "never works again".to_owned(),
         Some(difference) if example.mark != Mark::Stuck => describe_damage(
             flow,
             &window.key.state.to_string(),
@@ -348,8 +349,12 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
             "{} is delivered first, and then {call} overwrites it",
             newer_message(test)
         ),
-        FaultKind::Outage => format!(
+        FaultKind::Outage if name.is_none() => format!(
             "`{dependency}` refuses connections for {}, and returns before the message comes",
+            describe(DOWNTIME)
+        ),
+        FaultKind::Outage => format!(
+            "`{dependency}` refuses connections for {}, from {call} of `{process}` on",
             describe(DOWNTIME)
         ),
         FaultKind::Hang => format!("`{process}` never gets a reply to {call}"),
@@ -409,6 +414,9 @@ pub(crate) fn cause(
         Shape::BlockedQueue => format!(
             "blocked queue: after {call} is refused for one message, it is never made for the next"
         ),
+        Shape::NotResumed => format!(
+            "a worker does not resume: after the outage, {call} is never made for a new message"
+        ),
         Shape::StaleArgument => format!(
             "stale copy in a job's arguments: {held} writes without a read, and the record has changed since {call}"
         ),
@@ -435,6 +443,12 @@ pub(crate) fn cause(
             format!("stale overwrite: {held} replaces a newer value with one from {call}")
         }
         Shape::Deadlock => format!("deadlock: {call} waits for a job that is waiting for this one"),
+        Shape::ErrorNotRetried if window.trigger.fault == FaultKind::Outage => {
+            format!(
+                "retries do not outlast an outage: {call} is not tried again once `{}` is back",
+                blamed.call.dependency
+            )
+        }
         Shape::ErrorNotRetried => {
             format!("an error is not retried: after {call} fails, the work is not tried again")
         }
@@ -497,6 +511,9 @@ impl Medium {
     }
 }
 
+/// The fix for a job that survives one error, but not an outage.
+pub(crate) const RETRY_LONGER: &str = "retry with growing delays for at least several minutes, and then keep the job in a dead-letter queue";
+
 /// Returns the usual fix for a shape whose blamed call goes to `medium`, and what it trades away.
 pub(crate) fn fix(shape: Shape, medium: Medium) -> &'static str {
     use Shape::{CheckThenAct, LostUpdate, NotIdempotent, StaleOverwrite, TwoWrites, WriteSkew};
@@ -539,6 +556,9 @@ pub(crate) fn fix(shape: Shape, medium: Medium) -> &'static str {
         }
         (Shape::BlockedQueue, _) => {
             "go on with the next job after an error, and give up on a job after a few attempts; jobs can then overtake it"
+        }
+        (Shape::NotResumed, _) => {
+            "reconnect without a limit on the attempts, or exit so that the process is restarted"
         }
         (Shape::StaleArgument, _) => {
             "pass the record's ID to the job, and write only the columns that it changes"

@@ -21,9 +21,9 @@ const DEFAULT_FAULTS: &str = "default";
 pub(super) struct ScopeArguments {
     /// Faults to inject, separated by commas
     ///
-    /// `default` is kill, lost-reply, rejected, redelivered, race, hang, permanent-error and
-    /// reordered. `all` adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
-    /// bad-message, kill-child, cancel-consumer, rebalance, outage and long-kill.
+    /// `default` is kill, lost-reply, rejected, redelivered, race, hang, permanent-error, reordered,
+    /// outage and long-kill. `all` adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
+    /// bad-message, kill-child, cancel-consumer and rebalance.
     #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',')]
     fault: Vec<String>,
     /// Test only this process (can be repeated)

@@ -64,7 +64,7 @@ impl Config for KafkaConfig {
             .is_some_and(|queue| queue.group.is_some())
     }
 
-    fn is_ordered(&self) -> bool {
+    fn is_ordered(&self, _: &str) -> bool {
         true
     }
 }

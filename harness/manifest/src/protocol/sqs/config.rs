@@ -43,8 +43,10 @@ impl Config for SqsConfig {
         true
     }
 
-    fn is_ordered(&self) -> bool {
-        self.queues.iter().any(|(name, queue)| queue.is_fifo(name))
+    fn is_ordered(&self, name: &str) -> bool {
+        self.queues
+            .get(name)
+            .is_some_and(|queue| queue.is_fifo(name))
     }
 }
 
