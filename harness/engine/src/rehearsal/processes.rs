@@ -55,6 +55,7 @@ use super::wiring::Wiring;
 
 /// This much of a restart delay passes in real time, so that a step of the clock cannot multiply a short one.
 const REAL_RESTART_DELAY: Duration = Duration::from_secs(1);
+/// The clock signals no step, so a restart delay that follows it is checked this often.
 const RESTART_POLL: Duration = Duration::from_millis(10);
 
 /// All processes of one rehearsal.

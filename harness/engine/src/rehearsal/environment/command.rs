@@ -193,9 +193,10 @@ fn excerpt(lines: &[String]) -> String {
     const MAX_FRAMES: usize = 3;
     let is_frame = |line: &str| {
         let text = line.trim_start();
-        text.len() < line.len() && text.starts_with("at ")
-            || text.contains(":in `")
-            || text.contains(":in '")
+        let is_indented = text.len() < line.len();
+        let is_node_or_java = is_indented && text.starts_with("at ");
+        let is_ruby = text.contains(":in `") || text.contains(":in '");
+        is_node_or_java || is_ruby
     };
     let mut kept = Vec::new();
     let mut frames = 0;
