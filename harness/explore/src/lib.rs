@@ -13,6 +13,7 @@
 //! | `observe` | Makes the control runs, which have no faults |
 //! | `run` | Makes the tests, each of which injects a fault in its own rehearsal |
 //! | `system` | Drives one deployment |
+//! | `rollout` | Makes the runs in which two versions meet |
 //! | `source` | Finds the source line of each call |
 //! | `results` | Writes and reads the files of a run |
 //! | `saved` | Keeps results between runs, and decides which are still valid |
@@ -27,6 +28,7 @@ mod error;
 mod exploration;
 mod observe;
 mod results;
+pub mod rollout;
 mod run;
 mod saved;
 mod source;

@@ -88,12 +88,29 @@ pub fn save_report(
 /// Saves `recording` in its run's directory, with its secrets masked.
 pub(crate) fn save_recording(recording: &Recording) -> Result<(), FileError> {
     let path = recording.request.directory.join(recording::FILE);
+    write_compressed(&path, &recording.to_json())
+}
+
+/// Writes `json` with its secrets masked.
+pub(crate) fn write_compressed(path: &Path, json: &str) -> Result<(), FileError> {
     let write = || {
-        let mut file = GzEncoder::new(File::create(&path)?, Compression::default());
-        file.write_all(redactor().json(&recording.to_json()).as_bytes())?;
+        let mut file = GzEncoder::new(File::create(path)?, Compression::default());
+        file.write_all(redactor().json(json).as_bytes())?;
         file.finish().map(drop)
     };
-    write().map_err(|error| FileError::new("write", &path, error))
+    write().map_err(|error| FileError::new("write", path, error))
+}
+
+/// Reads a file from [`write_compressed`].
+pub(crate) fn read_compressed<T, E: std::error::Error + Send + Sync + 'static>(
+    path: &Path,
+    parse: fn(&str) -> Result<T, E>,
+) -> Result<T, FileError> {
+    let read = || {
+        let json = io::read_to_string(GzDecoder::new(File::open(path)?))?;
+        parse(&json).map_err(io::Error::other)
+    };
+    read().map_err(|error| FileError::new("read", path, error))
 }
 
 /// Reads the recording in the file at `path`. Its histories are expected beside it.
@@ -101,11 +118,7 @@ pub(crate) fn save_recording(recording: &Recording) -> Result<(), FileError> {
 /// # Errors
 /// If the file cannot be read, or is not a recording of this version.
 pub fn read_recording(path: &Path) -> Result<Recording, FileError> {
-    let read = || {
-        let json = io::read_to_string(GzDecoder::new(File::open(path)?))?;
-        Recording::from_json(&json).map_err(io::Error::other)
-    };
-    let mut recording = read().map_err(|error| FileError::new("read", path, error))?;
+    let mut recording = read_compressed(path, Recording::from_json)?;
     recording.request.directory = path.parent().unwrap_or(path).into();
     Ok(recording)
 }

@@ -28,6 +28,9 @@ pub struct Sample {
     pub job: Option<String>,
     /// Where the sample is from, such as the name of a test.
     pub origin: String,
+    /// Whose code has enqueued the message, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enqueued_by: Option<Producer>,
     /// The Unix time in seconds at which the rows were read.
     pub time: Option<i64>,
     pub message: Option<Message>,
@@ -35,6 +38,15 @@ pub struct Sample {
     pub tables: Tables,
     /// The content of each file, by its address, such as `./media/a.jpg`.
     pub files: BTreeMap<PathBuf, Content>,
+}
+
+/// The code that has enqueued a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Producer {
+    Application,
+    /// A test has enqueued or called the job itself, so production may never see such a message.
+    Test,
 }
 
 /// A job as its library enqueues it. Each text in it can contain [`ID`].

@@ -17,7 +17,7 @@ use rehearsal_verdict::{ReasonId, Summary, TestKey};
 /// The ID of the evidence that `--check` adds if the exploration sees less than before.
 const UNCHECKED: &str = "no-longer-checked";
 /// The ID of the evidence that some tests did not run, or that none had its fault.
-const INCOMPLETE: &str = "incomplete";
+pub(crate) const INCOMPLETE: &str = "incomplete";
 
 /// Returns whether [`to_results`] derived `evidence` from the tests. A merge derives it again, from
 /// all tests and its own accepted file.

@@ -37,6 +37,7 @@ mod helper;
 #[cfg(feature = "logging")]
 mod logging;
 mod programs;
+mod rollout_report;
 #[cfg(feature = "sqs")]
 #[allow(missing_docs, reason = "internal")]
 mod serve_queue;
@@ -70,6 +71,7 @@ pub mod internal {
     pub use crate::exploration_report::{is_derived, to_results};
     #[cfg(feature = "logging")]
     pub use crate::logging::init as init_logging;
+    pub use crate::rollout_report::with_rollout;
 
     #[cfg(feature = "sqs")]
     pub mod serve_queue {

@@ -56,6 +56,7 @@ pub struct ShardError(String);
 pub enum Command {
     Run,
     Explore,
+    Rollout,
     Mutate,
 }
 

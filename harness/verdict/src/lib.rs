@@ -20,7 +20,7 @@
 //!
 //! [`analyze`] calls them in that order. [`model`] has the values that they share, [`compare`]
 //! compares two states, and [`timing`] says how long to wait. The result of a test in one word,
-//! such as `lost`, is called its *mark*.
+//! such as `lost`, is called its *mark*. [`rollout`] plans and judges the runs of two versions.
 
 #![allow(
     clippy::redundant_closure_for_method_calls,
@@ -37,6 +37,7 @@ pub mod model;
 pub mod plan;
 pub mod recording;
 mod report;
+pub mod rollout;
 pub mod timing;
 
 pub use analysis::{Analysis, Missing, add_concurrent_runs, analyze};

@@ -13,14 +13,14 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::warning;
 use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, explain_hints};
-use rehearsal_verdict::recording;
+use rehearsal_verdict::{recording, rollout};
 
 use super::options::GateArguments;
 use super::{CommandError, Console, ManifestArgument, VerboseArgument, explore};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct AnalyzeArguments {
-    /// The directory of an exploration, its `recording.json.gz`, or a scenario's `history.jsonl`
+    /// The directory of an exploration or a rollout, its `recording.json.gz`, or a scenario's `history.jsonl`
     #[arg(value_name = "PATH")]
     path: PathBuf,
     #[command(flatten)]
@@ -36,6 +36,13 @@ pub(super) fn analyze(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let path = &arguments.path;
+    let in_directory = path.join(rollout::FILE);
+    let mut files = [path, &in_directory].into_iter();
+    if let Some(file) =
+        files.find(|file| file.to_string_lossy().ends_with(rollout::FILE) && file.is_file())
+    {
+        return super::rollout::analyze(file, &arguments.manifest, &arguments.gate, console);
+    }
     let recording = if path.is_dir() {
         path.join(recording::FILE)
     } else if path.to_string_lossy().ends_with(".json.gz") {

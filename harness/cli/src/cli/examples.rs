@@ -20,6 +20,13 @@ Examples:
   rehearse explore --fault all --process worker  Inject every kind of fault into one process
   rehearse explore --depth 2 --for 10m           Also test pairs of faults; stop after 10 minutes";
 
+pub(super) const ROLLOUT: &str = "\
+Examples:
+  rehearse rollout --from v1.4.0                       Test a deploy over the last release
+  rehearse rollout --from origin/main --rollback       Also require that it can be rolled back
+  rehearse rollout --from ../old --deploy stop         Take the old version from a directory
+  rehearse rollout --from-image shop:1.4.0             Take it from an image";
+
 pub(super) const DEMO: &str = "\
 Examples:
   rehearse demo            Create rehearsal-demo/ and explore the worker in it

@@ -143,7 +143,7 @@ pub(super) fn explore(
                 &info,
                 &manifest,
                 None,
-                vec![to_evidence(&error)],
+                vec![error.to_evidence()],
                 started.elapsed(),
             );
             write_reports(&results, options, console);
@@ -312,13 +312,6 @@ fn to_gate_error(error: &ExploreError, sql: SqlDetail, is_gated: bool) -> Comman
             error.exit()
         },
         ..to_command_error(error, sql)
-    }
-}
-
-fn to_evidence(error: &CommandError) -> Evidence {
-    Evidence {
-        help: error.report.help().map(|help| help.to_string()),
-        ..Evidence::new(error.exit, error.report.to_string())
     }
 }
 

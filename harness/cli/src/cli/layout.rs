@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 use clap::{Arg, Command};
 
 const COMMAND_GROUPS: [(&str, &[&str]); 4] = [
-    ("Commands", &["init", "harvest", "explore", "run", "demo"]),
+    (
+        "Commands",
+        &["init", "harvest", "explore", "rollout", "run", "demo"],
+    ),
     ("Write scenarios", &["scenario", "steps", "check", "mutate"]),
     ("Read results", &["show", "explain", "analyze", "merge"]),
     (
@@ -99,7 +102,7 @@ pub(super) fn arrange(root: Command) -> Command {
     root.help_template(template).mut_subcommands(|command| {
         let groups: &[OptionGroup] = match command.get_name() {
             "init" => &INIT_GROUPS,
-            "explore" | "harvest" | "run" | "mutate" | "merge" => &OPTION_GROUPS,
+            "explore" | "rollout" | "harvest" | "run" | "mutate" | "merge" => &OPTION_GROUPS,
             _ => &[],
         };
         command.mut_args(|option| place(option, groups))

@@ -1,4 +1,4 @@
-//! `rehearse merge`: combines the shards of `run`, `explore` or `mutate`.
+//! `rehearse merge`: combines the shards of `run`, `explore`, `rollout` or `mutate`.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use rehearsal_run::shards::{Command, SUMMARY, Shards, copy_files};
 use super::known_failures::conclude;
 use super::options::{AcceptArguments, GateArguments, SystemArguments};
 use super::output::{ReportArgument, route, write_reports};
-use super::{CommandError, Console, VerboseArgument, explore, mutate};
+use super::{CommandError, Console, VerboseArgument, explore, mutate, rollout};
 
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
@@ -82,6 +82,7 @@ pub(super) fn merge(
             let sql = arguments.verbose.sql();
             explore::merge(merged, system, &gate, options, sql, console)?
         }
+        Command::Rollout => rollout::merge(merged, system, &gate, options, console)?,
         Command::Mutate => mutate::merge(&shards, system, &gate.files, console)?,
     };
     shards.mark_merged();

@@ -20,8 +20,10 @@ mod lsp;
 mod merge;
 mod mutate;
 mod number;
+mod old_version;
 mod options;
 mod output;
+mod rollout;
 mod run;
 mod scenario;
 mod selection;
@@ -45,6 +47,7 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_engine::rehearsal::Environment;
 use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, StepError, with_shared};
+use rehearsal_manifest::Version;
 use rehearsal_manifest::protocol::kafka::KAFKA;
 use rehearsal_run::Exit;
 
@@ -74,6 +77,12 @@ enum Command {
     /// Inject races, errors and crashes at each call, and check the result
     #[command(after_long_help = examples::EXPLORE)]
     Explore(explore::ExploreArguments),
+    /// Test whether a release can be deployed while jobs are in flight
+    ///
+    /// The command runs the current checkout beside an earlier version, against the same database and queues.
+    /// It answers with a deploy plan.
+    #[command(after_long_help = examples::ROLLOUT)]
+    Rollout(rollout::RolloutArguments),
     /// Write the findings of `explore` as scenarios, which fail until the bugs are fixed
     #[command(after_long_help = examples::SCENARIO)]
     Scenario(scenario::ScenarioArguments),
@@ -98,7 +107,7 @@ enum Command {
     /// Run mutation tests to find bugs that your scenarios miss
     #[command(after_long_help = examples::MUTATE)]
     Mutate(mutate::MutateArguments),
-    /// Combine the results of a sharded `run`, `explore` or `mutate`
+    /// Combine the results of a sharded `run`, `explore`, `rollout` or `mutate`
     #[command(after_long_help = examples::MERGE)]
     Merge(merge::MergeArguments),
     /// List the steps that you can use in scenarios
@@ -110,7 +119,7 @@ enum Command {
     /// Run the language server for feature files and manifests
     #[command(after_long_help = examples::LSP)]
     Lsp(lsp::LspArguments),
-    /// Judge a saved exploration or history again, without starting the system
+    /// Judge a saved exploration, rollout or history again, without starting the system
     ///
     /// An exploration is judged with the `explore` section that the manifest has now, so you can try
     /// an entry of `explore.ignore`. If that takes a run which was not recorded, the output names it.
@@ -249,6 +258,13 @@ impl CommandError {
         }
     }
 
+    fn to_evidence(&self) -> Evidence {
+        Evidence {
+            help: self.report.help().map(|help| help.to_string()),
+            ..Evidence::new(self.exit, self.report.to_string())
+        }
+    }
+
     fn from_output_error(error: &std::io::Error) -> Self {
         // A closed pipe, as in `rehearse steps | head`, is not an error.
         let exit = if error.kind() == std::io::ErrorKind::BrokenPipe {
@@ -293,10 +309,13 @@ fn with_environment<T>(
     // Progress is of use only before a slow start. A manifest declares `inputs` to cache a slow
     // `prepare`, and Kafka may even have to be downloaded.
     let manifest = suite.manifest();
-    let is_slow = manifest
-        .prepare
-        .iter()
-        .any(|command| command.inputs.is_some())
+    let has_old_build =
+        manifest.old_checkout().is_some() && !manifest.of(Version::Old).build.is_empty();
+    let is_slow = has_old_build
+        || manifest
+            .prepare
+            .iter()
+            .any(|command| command.inputs.is_some())
         || manifest
             .dependencies
             .values()
@@ -365,6 +384,7 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
     let result = match arguments.command.unwrap_or(Command::Run(arguments.run)) {
         Command::Run(arguments) => run::run(application, &arguments, console),
         Command::Explore(arguments) => explore::explore(application, &arguments, console),
+        Command::Rollout(arguments) => rollout::rollout(application, &arguments, console),
         Command::Scenario(arguments) => scenario::scenario(application, &arguments, console),
         Command::Demo(arguments) => demo::demo(application, &arguments, console),
         Command::Init(arguments) => init::init(application, &arguments, console),

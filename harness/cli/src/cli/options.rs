@@ -87,7 +87,7 @@ pub(super) struct AcceptArguments {
     /// Fail only for a failure that is not accepted in FILE
     ///
     /// FILE defaults to rehearsal-accepted.yaml for `run`, rehearsal-explored.yaml for `explore`,
-    /// and features/rehearsal-mutants.json for `mutate`. These paths are relative to the manifest's
+    /// rehearsal-rollout.yaml for `rollout`, and features/rehearsal-mutants.json for `mutate`. These paths are relative to the manifest's
     /// directory.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
     pub(super) check: Option<PathBuf>,

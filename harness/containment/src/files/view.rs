@@ -193,7 +193,9 @@ impl Views {
             create_layer(&upper, place)?;
             fs::create_dir_all(&work)?;
             let base = (layers == Layers::Prepared).then(|| layer(&self.base(), index));
-            mounts.insert(place.clone(), Mount::Overlay { base, upper, work });
+            // A build may really change a place of its own.
+            let overlay = Mount::Overlay { base, upper, work };
+            mounts.entry(place.clone()).or_insert(overlay);
         }
         for mount in &self.read_only {
             mounts.entry(mount.clone()).or_insert(Mount::ReadOnly);

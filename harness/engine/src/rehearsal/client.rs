@@ -20,7 +20,7 @@ use rehearsal_manifest::protocol::kafka::KEY_ATTRIBUTE;
 use rehearsal_manifest::sample::{self, Sample};
 use rehearsal_manifest::{
     Command, JobList, Lookup, Manifest, PathStep, Selector, Submit, SubmitCommand, SubmitToQueue,
-    Template, UnknownPlaceholder, render_json,
+    Template, UnknownPlaceholder, Version, render_json,
 };
 use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::http::job_in_reply;
@@ -121,8 +121,8 @@ pub struct Client {
     /// The bodies that replace those of `submit`.
     bodies: BTreeMap<MessageName, Value>,
     has_sample: bool,
-    /// The command that logs the sample's user in.
-    login: Option<Command>,
+    /// The command that logs the sample's user in, for the old and the new version.
+    logins: [Option<Command>; 2],
 }
 
 impl Client {
@@ -139,9 +139,10 @@ impl Client {
             setup: tokio::sync::OnceCell::new(),
             bodies: plan.bodies().clone(),
             has_sample: plan.sample(&resources.manifest).is_some(),
-            login: plan
-                .sample(&resources.manifest)
-                .and_then(|sample| login_command(&resources.manifest, &sample.head)),
+            logins: Version::BOTH.map(|version| {
+                let sample = plan.sample(&resources.manifest)?;
+                login_command(resources.manifest.of(version), &sample.head)
+            }),
         }
     }
 
@@ -158,13 +159,20 @@ impl Client {
         &self.commands
     }
 
+    fn login(&self) -> Option<&Command> {
+        self.logins[self.commands.version() as usize].as_ref()
+    }
+
+    /// Returns the manifest of the version whose requests and commands the client uses.
+    fn own_manifest(&self) -> &Manifest {
+        self.manifest.of(self.commands.version())
+    }
+
     /// Returns the command that must run before the first submission.
     pub fn setup_command(&self) -> Option<&Command> {
         // A sample has all the state that it needs.
-        let declared = self.manifest.messages.setup.as_ref();
-        self.login
-            .as_ref()
-            .or(declared.filter(|_| !self.has_sample))
+        let declared = self.own_manifest().messages.setup.as_ref();
+        self.login().or(declared.filter(|_| !self.has_sample))
     }
 
     /// Runs `messages.setup` or a sample's login, unless it has already run or there is none.
@@ -181,7 +189,7 @@ impl Client {
                 .run(command, Vec::new(), self.default_timeout())
                 .await?;
             let output = String::from_utf8_lossy(&result.output);
-            match (result.outcome.is_success(), self.login.is_some()) {
+            match (result.outcome.is_success(), self.login().is_some()) {
                 (true, true) => return Ok(login_headers(&output)),
                 (true, false) => return Ok(setup_values(&output)),
                 // Its command line has a whole script.
@@ -313,7 +321,11 @@ impl Client {
     /// missing reply is not an error, but a response without a job ID.
     async fn send(&self, submission: &SubmissionRequest) -> Result<ClientResponse, RehearsalError> {
         self.set_up().await?;
-        let submit = match self.observer.submit_of(&submission.content) {
+        let kind = self.contents.kind(&submission.content);
+        let submit = match self
+            .manifest
+            .submit_of(self.commands.version(), kind.as_deref())
+        {
             Submit::Request(request) => request,
             Submit::Queue(put) => return self.send_to_queue(put, submission).await,
             Submit::Command(command) => return self.run_command(command, submission).await,
@@ -459,7 +471,7 @@ impl Client {
     pub async fn registered_jobs(&self) -> Result<JobRegistry, RehearsalError> {
         let listed = self.dependencies.redirects.listed_jobs();
         let mut registry = JobRegistry::parse(&listed.unwrap_or_default());
-        let lines = match &self.manifest.explore.jobs {
+        let lines = match &self.own_manifest().explore.jobs {
             None => return Ok(registry),
             Some(JobList::Names(names)) => names.join("\n"),
             Some(JobList::Command(command)) => {
@@ -699,7 +711,9 @@ fn login_command(manifest: &Manifest, sample: &Sample) -> Option<Command> {
         .request
         .as_ref()
         .filter(|request| !request.login.is_empty())?;
-    let process = &manifest.processes[&RoleName::new(request.process.as_str())];
+    let process = manifest
+        .processes
+        .get(&RoleName::new(request.process.as_str()))?;
     let mut command = Command {
         words: request.login.iter().map(Template::literal).collect(),
         image: process.container.settings.image.clone(),

@@ -15,12 +15,14 @@ use std::time::Duration;
 use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::Incarnation;
-use rehearsal_manifest::{Command, OPERATOR};
-use rehearsal_process::{ExitOutcome, Logs, ProcessSpec};
+use rehearsal_manifest::{Command, OPERATOR, Version};
+use rehearsal_process::{Child, ExitOutcome, Logs, ProcessSpec, Registry};
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
+use super::environment::excerpt;
 use super::error::RehearsalError;
+use super::network::Member;
 use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
@@ -38,11 +40,20 @@ pub struct OperatorOutput {
     pub stderr: String,
 }
 
+/// The occasion for a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Operating,
+    /// Like `prepare`, a migration runs on this machine unless it names an image.
+    Migrating,
+}
+
 /// Runs commands under the role name `operator`.
 pub(super) struct Commands {
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
     processes: Processes,
+    registry: Registry,
     directory: PathBuf,
     started: AtomicU32,
 }
@@ -53,6 +64,7 @@ impl Commands {
             coordinator: resources.coordinator.clone(),
             dependencies: Arc::clone(&resources.dependencies),
             processes: resources.processes.clone(),
+            registry: resources.environment.registry().clone(),
             directory: resources.directory.clone(),
             started: AtomicU32::new(0),
         }
@@ -67,6 +79,43 @@ impl Commands {
     /// Runs a command with additional placeholder `values`, and kills it after `timeout`.
     pub(super) async fn run(
         &self,
+        command: &Command,
+        values: Vec<(&str, String)>,
+        timeout: Duration,
+    ) -> Result<OperatorOutput, RehearsalError> {
+        self.run_for(Purpose::Operating, command, values, timeout)
+            .await
+    }
+
+    /// Returns the version whose commands the client and the operator run.
+    pub(super) fn version(&self) -> Version {
+        self.processes.version(&OPERATOR.into())
+    }
+
+    /// Runs the migration of the new version.
+    pub(super) async fn migrate(&self) -> Result<(), RehearsalError> {
+        let manifest = self.coordinator.manifest().of(Version::New);
+        let timeout = manifest.limits.build;
+        for command in manifest.migration() {
+            let result = self
+                .run_for(Purpose::Migrating, command, Vec::new(), timeout)
+                .await?;
+            if !result.outcome.is_success() {
+                let stdout = String::from_utf8_lossy(&result.output);
+                let lines = stdout.lines().chain(result.stderr.lines());
+                return Err(RehearsalError::Migration {
+                    command: result.command,
+                    outcome: result.outcome,
+                    output: excerpt(&lines.map(str::to_owned).collect::<Vec<_>>()),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_for(
+        &self,
+        purpose: Purpose,
         command: &Command,
         values: Vec<(&str, String)>,
         timeout: Duration,
@@ -93,8 +142,12 @@ impl Commands {
             .join("processes")
             .join(incarnation.to_string());
         let logs = Logs::capturing(&base);
+        let version = match purpose {
+            Purpose::Operating => self.version(),
+            Purpose::Migrating => Version::New,
+        };
         let spec = wiring.render_command(
-            self.coordinator.manifest(),
+            self.coordinator.manifest().of(version),
             &incarnation,
             command,
             logs.clone(),
@@ -107,8 +160,14 @@ impl Commands {
             )
             .collect::<Vec<_>>()
             .join(" ");
+        let settings = ContainerSettings {
+            image: command.image.clone(),
+            ..ContainerSettings::default()
+        };
+        let settings =
+            Some(settings).filter(|_| purpose == Purpose::Operating || command.image.is_some());
         let (outcome, code) = self
-            .run_once(&incarnation, command, spec, wiring, timeout)
+            .run_once(&incarnation, settings, spec, wiring, timeout)
             .await?;
         let output = logs.captured();
         let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
@@ -127,11 +186,11 @@ impl Commands {
     }
 
     /// Runs a command and waits for it to exit and for its connections to close. Returns the
-    /// outcome and the exit code.
+    /// outcome and the exit code. Without `settings`, it runs on this machine whatever the driver is.
     async fn run_once(
         &self,
         incarnation: &Incarnation,
-        command: &Command,
+        settings: Option<ContainerSettings>,
         mut spec: ProcessSpec,
         wiring: Wiring,
         timeout: Duration,
@@ -142,18 +201,25 @@ impl Commands {
             .placement()
             .await
             .map_err(ProcessError::from)?;
-        let settings = ContainerSettings {
-            image: command.image.clone(),
-            ..ContainerSettings::default()
+        let is_isolated = settings.is_some() && !placement.is_host();
+        let member = Member {
+            is_isolated,
+            ..wiring.member(&*placement)
         };
-        let member = wiring.member(&*placement);
-        let attached = self.dependencies.attach(&member, &mut spec, settings);
+        let attached = self
+            .dependencies
+            .attach(&member, &mut spec, settings.unwrap_or_default());
         let settings = attached.map_err(ProcessError::from)?;
         // Register before the start, because the calls of an unregistered process are dropped.
         self.coordinator
             .processes()
             .register(incarnation, &wiring.gate);
-        let child = match placement.start(spec, &settings).await {
+        let started = if is_isolated || placement.is_host() {
+            placement.start(spec, &settings).await
+        } else {
+            Child::start(spec, &self.registry).await
+        };
+        let child = match started {
             Ok(started) => started,
             Err(error) => {
                 self.coordinator.processes().unregister(incarnation);

@@ -16,6 +16,13 @@ pub enum RehearsalError {
     /// The command in `messages.setup` did not succeed.
     #[error("the `messages.setup` command failed: {reason}")]
     Setup { reason: String },
+    /// A command of the migration did not succeed.
+    #[error("the migration `{command}` {outcome}\n{output}")]
+    Migration {
+        command: String,
+        outcome: rehearsal_process::ExitOutcome,
+        output: String,
+    },
     /// The command in `explore.jobs` did not succeed.
     #[error("the `explore.jobs` command failed: {0}")]
     JobList(String),

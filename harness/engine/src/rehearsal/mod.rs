@@ -66,10 +66,12 @@ use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{
     CallId, DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName,
 };
+use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_core::state::Store;
-use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::{self, Sample};
+use rehearsal_manifest::{Manifest, Version};
 
+use rehearsal_proxy::http::HttpRequest;
 use rehearsal_proxy::intercept::{Interceptor as _, ProxyEvent};
 
 use self::bypass::BypassAudit;
@@ -119,6 +121,9 @@ pub use timekeeper::{Housekeeping, LongWait, Passed, Timekeeper, WaitOptions};
 /// Sequences start after this value, so that a key from the database cannot be mistaken for another
 /// number.
 const SEQUENCE_OFFSET: i64 = 700_000;
+
+/// The header that carries an idempotency key unless the manifest names another one.
+const DEFAULT_KEY_HEADER: &str = "idempotency-key";
 
 /// A reset that takes longer than this waits for a lock that a process holds.
 const MAX_RESET_TIME: Duration = Duration::from_secs(20);
@@ -358,8 +363,8 @@ impl Rehearsal {
             }
         }
         // The rows come first, because the sequences must get ahead of them.
-        if let Some(sample) = plan.sample(&self.manifest) {
-            self.dependencies.load(sample).await?;
+        if !plan.defers_sample() {
+            self.load_sample(plan).await?;
         }
         // Automatic correlation follows the keys that a database generates. Small keys could be
         // mistaken for other numbers, so the sequences are advanced.
@@ -372,6 +377,9 @@ impl Rehearsal {
             .or(follows_keys.then_some(SEQUENCE_OFFSET))
         {
             self.dependencies.advance_sequences(offset).await?;
+        }
+        if plan.version() == Version::New && self.manifest.old_checkout().is_some() {
+            self.migrate().await?;
         }
         let unchecked = unchecked_warning(&self.manifest).filter(|_| !plan.is_surveyed());
         for warning in preflight::warnings(&self.manifest, plan)
@@ -408,6 +416,41 @@ impl Rehearsal {
         self.begin_test(plan).await?;
         self.dependencies.files.end_startup();
         Ok(())
+    }
+
+    /// Writes the rows and files of the sample that `plan` has, if it has one.
+    ///
+    /// # Errors
+    /// If the rows do not fit the database.
+    pub async fn load_sample(&self, plan: &Plan) -> Result<(), RehearsalError> {
+        if let Some(sample) = plan.sample(&self.manifest) {
+            self.dependencies.load(sample).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the migration of the new version, beside the processes that are running.
+    ///
+    /// # Errors
+    /// Fails with [`RehearsalError::Migration`] if a command does not succeed.
+    pub async fn migrate(&self) -> Result<(), RehearsalError> {
+        self.client.commands().migrate().await
+    }
+
+    /// Selects the version of the later starts of `role`. The role `operator` stands for the client and all
+    /// commands.
+    pub fn set_version(&self, role: &RoleName, version: Version) {
+        self.processes.set_version(role, version);
+    }
+
+    /// Returns the version with which `process` has started. Returns `None` for a command.
+    pub fn version_of(&self, process: &Incarnation) -> Option<Version> {
+        self.processes.started_version(process)
+    }
+
+    /// Returns the addresses of the files that were written in the directory of the old version.
+    pub fn files_of_old_version(&self) -> BTreeSet<String> {
+        self.dependencies.files.written_by_old_version()
     }
 
     /// Applies the part of the plan in which two tests on the same processes can differ.
@@ -703,15 +746,25 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Currently never fails.
-    pub async fn stop(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
+    pub async fn stop(&self, role: &RoleName) -> Result<(), RehearsalError> {
         Ok(self.processes.stop(role).await?)
+    }
+
+    /// Like [`Self::stop`], but with SIGKILL at once.
+    pub async fn halt(&self, role: &RoleName) {
+        self.processes.halt(role).await;
+    }
+
+    /// Makes a role that is not running start at its next connection.
+    pub fn start_on_demand(&self, role: &RoleName) {
+        self.processes.start_on_demand(role);
     }
 
     /// Starts those instances of a role that are not running.
     ///
     /// # Errors
     /// Fails if a process cannot be started.
-    pub async fn start_role(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
+    pub async fn start_role(&self, role: &RoleName) -> Result<(), RehearsalError> {
         Ok(self.processes.start(role).await?)
     }
 
@@ -790,7 +843,10 @@ impl Rehearsal {
     /// usual calls, so only the calls of a rehearsal without faults count.
     fn preset_mismatches(&self) -> Vec<String> {
         let dependencies = self.manifest.dependencies.iter();
-        let with_preset = dependencies.filter(|(_, dependency)| dependency.preset.is_some());
+        // The old version may use another library, or other queues.
+        let is_judged = self.manifest.old_checkout().is_none();
+        let with_preset =
+            dependencies.filter(|(_, dependency)| is_judged && dependency.preset.is_some());
         let mismatch = |name: &DependencyName| {
             self.coordinator.history().read(|entries| {
                 // Collect the distinct calls to the dependency. The preset is judged only if a
@@ -1300,7 +1356,31 @@ impl Rehearsal {
         names
             .filter(|name| !name.is_empty())
             .map(|name| name.to_ascii_lowercase())
+            .chain([DEFAULT_KEY_HEADER.to_owned()])
             .collect()
+    }
+
+    /// Returns the idempotency key of each request like `call` that comes after the history entry `since`.
+    /// Requires [`Plan::keep_payloads`].
+    pub fn idempotency_keys(&self, call: &NormalizedCall, since: u64) -> Vec<String> {
+        let service = &call.dependency;
+        let names = self.key_headers(service);
+        let requests = self.observer.requests(service).into_iter().flatten();
+        let keys = requests
+            .filter(|sent| sent.entry > since)
+            .filter_map(|sent| {
+                let request = sent.call.request.get::<HttpRequest>()?;
+                let signature = Signature::Request {
+                    method: request.method.clone(),
+                    path: self.manifest.normalize_path(service, &request.path),
+                };
+                let (_, key) = request
+                    .headers
+                    .iter()
+                    .find(|(name, _)| names.contains(name))?;
+                (signature == call.signature).then(|| key.clone())
+            });
+        keys.collect()
     }
 
     /// Returns the body that `message` had when it was first delivered.

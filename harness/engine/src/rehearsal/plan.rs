@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use rehearsal_containment::FileLog;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_manifest::protocol::CallPattern;
-use rehearsal_manifest::{Manifest, Process};
+use rehearsal_manifest::{Manifest, Process, Version};
 use rehearsal_proxy::dependency::Partitioning;
 
 use super::coordinator::DeliveryOrder;
@@ -59,12 +59,33 @@ pub struct Plan {
     has_clock: bool,
     has_stacks: bool,
     file_log: Option<FileLog>,
+    version: Version,
+    defers_sample: bool,
 }
 
 impl Plan {
     /// Overrides one of the manifest's settings.
     pub fn set(&mut self, setting: &str, value: impl Into<String>) {
         self.settings.insert(setting.to_owned(), value.into());
+    }
+
+    /// Selects the version with which all processes start. If the manifest has an old version, the database is
+    /// the one that it has prepared, and the new version begins with its migration.
+    pub fn set_version(&mut self, version: Version) {
+        self.version = version;
+    }
+
+    pub fn version(&self) -> Version {
+        self.version
+    }
+
+    /// Leaves the sample's rows and files to [`Rehearsal::load_sample`](super::Rehearsal::load_sample).
+    pub fn defer_sample(&mut self) {
+        self.defers_sample = true;
+    }
+
+    pub(super) fn defers_sample(&self) -> bool {
+        self.defers_sample
     }
 
     /// Gives the rehearsal a clock that can skip time, if all its parts can follow one.
@@ -110,7 +131,7 @@ impl Plan {
 
     /// Returns the role and the number of each instance, including those that start on demand.
     pub fn all_instances(&self, manifest: &Manifest) -> BTreeSet<(RoleName, u32)> {
-        let roles = manifest.processes.iter();
+        let roles = manifest.of(self.version).processes.iter();
         let instances = roles.flat_map(|(role, process)| {
             (1..=self.instances(role, process)).map(|instance| (role.clone(), instance))
         });

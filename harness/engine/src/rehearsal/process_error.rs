@@ -68,6 +68,17 @@ pub enum ProcessError {
     Failed(Arc<ProcessError>),
 }
 
+impl ProcessError {
+    /// Returns whether a process has run, and has exited or hung instead of becoming ready.
+    pub fn is_failed_start(&self) -> bool {
+        match self {
+            Self::NotReady(_) | Self::CrashLoop { .. } => true,
+            Self::Failed(error) => error.is_failed_start(),
+            _ => false,
+        }
+    }
+}
+
 impl From<NotReady> for ProcessError {
     fn from(error: NotReady) -> Self {
         Self::NotReady(Box::new(error))

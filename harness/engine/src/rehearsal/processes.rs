@@ -30,6 +30,7 @@ use rehearsal_manifest::Process;
 use rehearsal_manifest::Ready;
 use rehearsal_manifest::Restart;
 use rehearsal_manifest::Template;
+use rehearsal_manifest::Version;
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_process::ExitOutcome;
 use rehearsal_process::Logs;
@@ -80,6 +81,11 @@ struct ProcessesInner {
     has_steps: bool,
     overrides: Overrides,
     slots: Mutex<BTreeMap<(RoleName, u32), Arc<Slot>>>,
+    first_version: Version,
+    /// The version of the next start, for the roles that have been given one.
+    versions: Mutex<BTreeMap<RoleName, Version>>,
+    /// The version with which each incarnation has started.
+    started: Mutex<BTreeMap<Incarnation, Version>>,
 }
 
 /// Returns how long a busy process may take to become ready. `step` is the time limit of the
@@ -122,6 +128,9 @@ impl Processes {
             has_steps: !plan.is_surveyed(),
             overrides: plan.cloned_overrides(),
             slots,
+            first_version: plan.version(),
+            versions: Mutex::default(),
+            started: Mutex::default(),
         }))
     }
 
@@ -157,10 +166,40 @@ impl Processes {
         let instances: Vec<_> = locked(&self.0.on_demand)
             .extract_if(.., |(own, _)| own == role)
             .collect();
-        if !instances.is_empty() {
-            locked(&self.0.demanded).insert(role.clone());
+        if instances.is_empty() {
+            return Ok(());
         }
-        self.start_all(instances).await
+        locked(&self.0.demanded).insert(role.clone());
+        if self.slots_of(role).is_empty() {
+            self.start_all(instances).await
+        } else {
+            self.start(role).await
+        }
+    }
+
+    /// Makes a role that is not running start at its next connection.
+    pub(super) fn start_on_demand(&self, role: &RoleName) {
+        locked(&self.0.on_demand).insert((role.clone(), 1));
+    }
+
+    fn cancel_demand(&self, role: &RoleName) {
+        locked(&self.0.on_demand).retain(|(own, _)| own != role);
+    }
+
+    /// Selects the version of the later starts of `role`.
+    pub(super) fn set_version(&self, role: &RoleName, version: Version) {
+        locked(&self.0.versions).insert(role.clone(), version);
+    }
+
+    /// Returns the version of the next start of `role`.
+    pub(super) fn version(&self, role: &RoleName) -> Version {
+        let version = locked(&self.0.versions).get(role).copied();
+        version.unwrap_or(self.0.first_version)
+    }
+
+    /// Returns the version with which `process` has started. Returns `None` for a command.
+    pub(super) fn started_version(&self, process: &Incarnation) -> Option<Version> {
+        locked(&self.0.started).get(process).copied()
     }
 
     /// Returns the roles that have started on demand.
@@ -232,7 +271,9 @@ impl Processes {
     }
 
     fn process_config(&self, role: &RoleName) -> Process {
-        self.0.coordinator.manifest().processes[role].clone()
+        let manifest = self.0.coordinator.manifest();
+        let own = manifest.of(self.version(role)).processes.get(role);
+        own.unwrap_or_else(|| &manifest.processes[role]).clone()
     }
 
     fn slot(&self, role: &RoleName, instance: u32) -> Option<Arc<Slot>> {
@@ -307,6 +348,7 @@ impl Processes {
     /// within the role's `stop_within` time. The instances are not restarted.
     pub(super) async fn stop(&self, role: &RoleName) -> Result<(), ProcessError> {
         let grace = self.process_config(role).stop_within;
+        self.cancel_demand(role);
         for slot in self.slots_of(role) {
             // This comes before the signal. Otherwise the supervisor could restart the process.
             slot.should_run.send_replace(false);
@@ -319,6 +361,15 @@ impl Processes {
             self.bring_down(&slot, ExitCause::Requested).await;
         }
         Ok(())
+    }
+
+    /// Like [`Self::stop`], but with SIGKILL at once.
+    pub(super) async fn halt(&self, role: &RoleName) {
+        self.cancel_demand(role);
+        for slot in self.slots_of(role) {
+            slot.should_run.send_replace(false);
+            self.bring_down(&slot, ExitCause::Requested).await;
+        }
     }
 
     /// Kills every instance of a role. The supervisors then restart the instances according to the
@@ -341,6 +392,7 @@ impl Processes {
 
     /// Starts those instances of a role that are not running, and waits until all are ready.
     pub(super) async fn start(&self, role: &RoleName) -> Result<(), ProcessError> {
+        self.cancel_demand(role);
         if self.slots_of(role).is_empty() {
             // The role was configured with zero instances, so create one.
             return self.start_all([(role.clone(), 1)]).await;
@@ -669,7 +721,6 @@ impl Processes {
     /// wait until it is ready, wait for its exit, clean up, and decide whether to restart it. The
     /// task gives up if a start fails with an error, or after a crash loop.
     async fn supervise(self, slot: Arc<Slot>) {
-        let process = self.process_config(&slot.role);
         let mut starts = 0;
         let mut failed_starts = 0;
         loop {
@@ -678,6 +729,7 @@ impl Processes {
                 return;
             }
             slot.state.send_replace(SlotState::Starting);
+            let process = self.process_config(&slot.role);
             starts += 1;
             let incarnation = Incarnation {
                 role: slot.role.clone(),
@@ -905,9 +957,12 @@ impl Processes {
         .await?;
         wiring.apply_overrides(&self.0.overrides, &incarnation);
         let logs = Logs::combined(self.log_path(&incarnation));
+        let version = self.version(&incarnation.role);
+        locked(&self.0.started).insert(incarnation.clone(), version);
+        let manifest = coordinator.manifest().of(version);
         let mut spec = ProcessSpec {
             memory: process.memory,
-            ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
+            ..wiring.render_command(manifest, &incarnation, &process.command, logs)?
         };
         if let Some(pause) = process.every {
             schedule::repeat(&mut spec.program, &mut spec.arguments, pause);

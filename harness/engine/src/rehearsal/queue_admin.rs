@@ -233,6 +233,14 @@ impl QueueAdmin {
         Ok(())
     }
 
+    /// Returns the number of messages in each queue, by its name in the manifest.
+    ///
+    /// # Errors
+    /// Fails if a queue request fails.
+    pub async fn lengths(&self) -> Result<BTreeMap<String, i64>, RehearsalError> {
+        Ok(self.count_messages().await?.by_queue)
+    }
+
     /// Counts the messages in every queue.
     pub(super) async fn count_messages(&self) -> Result<QueueTotals, RehearsalError> {
         let mut totals = QueueTotals::default();

@@ -110,7 +110,6 @@ impl Wiring {
         let mut proxies = Vec::new();
         let mut addresses = BTreeMap::new();
         let mut values = dependencies.settings().clone();
-        values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;
         for (name, dependency) in &manifest.dependencies {
             let context = ProxyContext {
@@ -194,6 +193,7 @@ impl Wiring {
     }
 
     /// Fills in the placeholders of `command` and returns the options for starting the process.
+    /// `manifest` is that of the command's version.
     pub(super) fn render_command(
         &self,
         manifest: &Manifest,
@@ -201,7 +201,10 @@ impl Wiring {
         command: &Command,
         logs: Logs,
     ) -> Result<ProcessSpec, ProcessError> {
-        let value = |name: &str| self.values.get(name).cloned();
+        let value = |name: &str| match name {
+            "root" => Some(manifest.root_for_commands()),
+            _ => self.values.get(name).cloned(),
+        };
         let failed = |source| ProcessError::Placeholder {
             role: incarnation.role.clone(),
             source,

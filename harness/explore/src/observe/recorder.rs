@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
+use rehearsal_manifest::Version;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 use rehearsal_verdict::behavior::Behavior;
 use rehearsal_verdict::behavior::baseline::Baseline;
@@ -230,6 +231,7 @@ pub(crate) fn new_context(
         refused_connections: Refusals::default(),
         file_logs: None,
         on_demand: OnDemand::default(),
+        version: Version::New,
     };
     (context, sender)
 }

@@ -25,8 +25,8 @@ use rehearsal_engine::rehearsal::Environment;
 use rehearsal_inputs::{
     CacheDirectory, Checkout, FileLog, Freshness, Inputs, MAX_AGE, short_digest,
 };
-use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::Sample;
+use rehearsal_manifest::{Manifest, Version};
 use rehearsal_run::Keep;
 use rehearsal_run::shards::copy_files;
 use rehearsal_verdict::model::kinds::kinds;
@@ -40,6 +40,8 @@ use crate::system::file_logs::{FileLogs, Subject};
 /// Enough for several projects, each with a few shards.
 const MAX_ENTRIES: usize = 32;
 const FILE: &str = "results.jsonl.gz";
+/// See [`Environment::circumstances`].
+const MANIFEST: &str = "the manifest";
 const HARNESS: &str = "the `rehearse` program";
 
 type Messages = BTreeMap<Kind, Option<String>>;
@@ -133,7 +135,11 @@ impl Saved {
         Ok(None)
     }
 
-    fn new(environment: &Arc<Environment>, command: &str, request: &Request) -> io::Result<Self> {
+    pub(crate) fn new(
+        environment: &Arc<Environment>,
+        command: &str,
+        request: &Request,
+    ) -> io::Result<Self> {
         let directory = environment.results_directory().map_err(io::Error::other)?;
         let cache = CacheDirectory::open(directory, MAX_ENTRIES)?;
         let manifest = environment.manifest();
@@ -192,10 +198,8 @@ impl Saved {
             return Ok(None);
         };
         let read = || {
-            let text = io::read_to_string(GzDecoder::new(File::open(entry.join(FILE))?))?;
-            let (batches, json) = text.split_once('\n').unwrap_or_default();
-            let batches: Vec<Batch> = serde_json::from_str(batches)?;
-            io::Result::Ok((batches, parse(json)?))
+            let (batches, json) = read_entry(&entry)?;
+            io::Result::Ok((batches, parse(&json)?))
         };
         let (batches, results) =
             read().map_err(|error| io::Error::other(format!("{}: {error}", entry.display())))?;
@@ -215,6 +219,34 @@ impl Saved {
         };
         self.loaded = Some((entry, batches));
         Ok(Some(earlier))
+    }
+
+    /// Returns the `kinds` whose saved results would be valid for both versions of the manifest. Such a kind runs
+    /// the same code with the same packages in both.
+    pub(crate) fn find_unchanged(&self, kinds: &BTreeSet<Kind>) -> io::Result<BTreeSet<Kind>> {
+        let Some(entry) = self.candidates()?.into_iter().next() else {
+            return Ok(BTreeSet::new());
+        };
+        let (mut batches, _) = read_entry(&entry)?;
+        // The other circumstances affect the results, but not which code has run.
+        for batch in &mut batches {
+            batch.circumstances.retain(|name, _| name == MANIFEST);
+        }
+        let mut unchanged = kinds.clone();
+        for version in Version::BOTH {
+            let manifest = self.environment.manifest().of(version);
+            let checkout = Checkout::new(&manifest.root)?;
+            let fingerprint = checkout.digest_text(&manifest.fingerprint());
+            let mut comparison = Comparison {
+                messages: &self.messages,
+                circumstances: &BTreeMap::from([(MANIFEST.to_owned(), fingerprint)]),
+                now: self.opened,
+                checkout,
+            };
+            let changed = comparison.choose(&batches, kinds).changed;
+            unchanged.retain(|kind| !changed.contains(kind));
+        }
+        Ok(unchanged)
     }
 
     /// Copies the files of the reused tests into the run's `directory`.
@@ -301,6 +333,15 @@ impl Saved {
             workloads,
         })
     }
+}
+
+/// Returns the batches of an entry, and the text of its results.
+fn read_entry(entry: &Path) -> io::Result<(Vec<Batch>, String)> {
+    let mut text = io::read_to_string(GzDecoder::new(File::open(entry.join(FILE))?))?;
+    let end = text.find('\n').map_or(0, |end| end + 1);
+    let batches = serde_json::from_str(&text[..end])?;
+    text.drain(..end);
+    Ok((batches, text))
 }
 
 /// Returns the kinds that have a test without a verdict, or that were skipped for what may be a passing reason.

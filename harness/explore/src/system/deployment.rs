@@ -17,8 +17,8 @@ use rehearsal_engine::rehearsal::{
     DependencyError, Environment, Housekeeping, LongWait, NotReusable, Passed, Plan, Rehearsal,
     RehearsalError, RehearsalInfo, Stride, Submission, WaitOptions,
 };
-use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
+use rehearsal_manifest::{Manifest, Version};
 use rehearsal_verdict::compare::{REPLIES, State};
 use rehearsal_verdict::judge::classify::{is_refusal, is_retryable};
 use rehearsal_verdict::model::health::{StackTrace, workers};
@@ -78,6 +78,8 @@ pub(crate) struct Context {
     /// `None` if the results will not be saved.
     pub(crate) file_logs: Option<FileLogs>,
     pub(crate) on_demand: OnDemand,
+    /// The version with which the deployments start.
+    pub(crate) version: Version,
 }
 
 impl Context {
@@ -104,6 +106,7 @@ impl Context {
     /// control runs.
     pub(crate) fn plan(&self, load: &Load, messages: u32, variant: Variant) -> Plan {
         let mut plan = Plan::default();
+        plan.set_version(self.version);
         let kinds = &self.manifest().messages.kinds;
         let kind = kinds.keys().next().map_or("plain", String::as_str);
         for number in 1..=messages {
@@ -408,6 +411,18 @@ impl Deployment {
             is_idle,
             self.stride,
         ))
+    }
+
+    /// Begins to skip `length` while work is pending.
+    pub(crate) fn begin_skip(
+        &self,
+        length: Duration,
+        pace: Pace,
+        stride: Stride,
+    ) -> Option<LongWait<'_>> {
+        let is_idle = false;
+        let options = wait_options(Age::Horizon, self.manifest(), pace, is_idle, stride);
+        self.begin(WaitOptions { length, ..options })
     }
 
     fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {

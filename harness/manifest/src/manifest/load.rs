@@ -9,6 +9,7 @@ use rehearsal_core::driver::DRIVERS;
 use super::Manifest;
 use super::names::{declared_names, has_build};
 use super::saved::{SavedManifest, to_text};
+use super::versions::Expanded;
 use super::warnings::{subscriber_mismatches, unverified_totals, warnings};
 use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::error::{InvalidManifest, ManifestError};
@@ -32,6 +33,7 @@ use crate::sections::mutants::{CodeMutant, MutantsKeys, read_mutants, read_named
 use crate::sections::network::{NetworkKeys, read_network};
 use crate::sections::operator::{ObservationKeys, read_observations, read_operator};
 use crate::sections::processes::{ProcessKeys, read_processes};
+use crate::sections::rollout::{RolloutKeys, read_rollout};
 use crate::sections::secrets::{SecretsKeys, read_secrets};
 use crate::sections::settings::{SettingKeys, read_settings};
 use crate::sections::stages::{StageKeys, read_stages};
@@ -177,6 +179,8 @@ keys! {
     }
     /// Differences from the fault-free runs that `rehearse explore` should accept. See `explore`.
     EXPLORE("explore") { shape: Table(ExploreKeys::ALL), default: Described("none") }
+    /// How `rehearse rollout` deploys this version over an earlier one. See `rollout`.
+    ROLLOUT("rollout") { shape: Table(RolloutKeys::ALL), default: Described("none") }
     /// Deliberate bugs that `rehearse mutate` uses to test your scenarios. See `mutants`.
     MUTANTS("mutants") { shape: Table(MutantsKeys::ALL), default: Described("none") }
     /// Timeouts. See `limits`.
@@ -230,6 +234,7 @@ pub(super) fn read_manifest<'n>(
     let files = table.optional(cx, RootKeys::FILES, read_files);
     let findings = table.optional(cx, RootKeys::FINDINGS, read_findings);
     let explore = table.optional(cx, RootKeys::EXPLORE, read_explore);
+    let rollout = table.optional(cx, RootKeys::ROLLOUT, read_rollout);
     let mutants = table.optional(cx, RootKeys::MUTANTS, read_mutants);
     let secrets = table.optional(cx, RootKeys::SECRETS, read_secrets);
     let limits = table.optional(cx, RootKeys::LIMITS, read_limits);
@@ -265,6 +270,7 @@ pub(super) fn read_manifest<'n>(
         consumption: consumption?,
         findings: findings?,
         explore: explore?,
+        rollout: rollout?,
         mutants: mutants?,
         secrets: secrets?,
         env_values: std::mem::take(&mut cx.env_values),
@@ -279,7 +285,9 @@ pub(super) fn read_manifest<'n>(
         lint_errors: Vec::new(),
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(SecretsKeys::ALL.names),
+        unmasked: cx.source.text().into(),
         text_digest: cx.source.digest(),
+        versions: None,
         saved: SavedManifest::new(path, cx.written.clone(), cx.preset_files.clone()),
     };
     add_warnings(cx, &table, &mut manifest);
@@ -371,6 +379,8 @@ pub(super) enum FileKind<'a> {
     Manifest,
     /// A [`SavedManifest`], with its preset files.
     Saved(&'a PresetFiles),
+    /// A manifest that gets the additions of this older one.
+    United(&'a Manifest),
     Mutants,
 }
 
@@ -383,18 +393,7 @@ pub(super) fn read_file<T>(
     read: impl for<'n> FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
 ) -> Result<T, ManifestError> {
     let source = Source::new(text);
-    let invalid = |problems: Vec<ManifestProblem>| {
-        let name = path.display().to_string();
-        let masked = source.masked(SecretsKeys::ALL.names);
-        ManifestError::Invalid(Box::new(InvalidManifest::new(name, masked, problems)))
-    };
-    let mut file = Node::parse(&source, text).map_err(|(span, error)| {
-        invalid(vec![ManifestProblem {
-            location: source.locate(span),
-            kind: ManifestErrorKind::Yaml(error),
-            conflict: None,
-        }])
-    })?;
+    let file = parse(path, &source)?;
     let root = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => PathBuf::from("."),
@@ -402,31 +401,74 @@ pub(super) fn read_file<T>(
     let written = to_text(&file);
     let mut preset_files = match kind {
         FileKind::Saved(files) => files.clone(),
-        FileKind::Manifest | FileKind::Mutants => PresetFiles::new(),
+        _ => PresetFiles::new(),
     };
-    let libraries = match kind {
-        // The other sections would only report the queues that a broken preset did not declare.
-        FileKind::Manifest | FileKind::Saved(_) => {
-            presets::expand(&mut file, &root, &mut preset_files).map_err(|problems| {
-                let problems = problems.into_iter().map(|(span, kind)| ManifestProblem {
-                    location: source.locate(span),
-                    kind: *kind,
-                    conflict: None,
-                });
-                invalid(problems.collect())
-            })?
-        }
-        FileKind::Mutants => BTreeMap::new(),
+    let mut expanded = match kind {
+        FileKind::Mutants => Expanded {
+            file,
+            libraries: BTreeMap::new(),
+        },
+        _ => expand(path, &source, file, &root, &mut preset_files)?,
     };
-    let mut cx = Context::new(&source, root, declared_names(&file), has_build(&file));
+    if let FileKind::United(old) = kind {
+        let source = Source::new(&old.unmasked);
+        let file = parse(&old.path, &source)?;
+        expanded.unite(expand(
+            &old.path,
+            &source,
+            file,
+            &old.root,
+            &mut PresetFiles::new(),
+        )?);
+    }
+    let Expanded { file, libraries } = expanded;
+    // Each version has been checked for its own programs, which the other one's directory may lack.
+    let has_build = has_build(&file) || matches!(kind, FileKind::United(_));
+    let mut cx = Context::new(&source, root, declared_names(&file), has_build);
     cx.libraries = libraries;
     cx.written = written;
     cx.preset_files = preset_files;
     cx.has_project = !matches!(kind, FileKind::Saved(_));
     match read(&mut cx, &file) {
         Some(value) if cx.problems.is_empty() => Ok(value),
-        _ => Err(invalid(cx.problems)),
+        _ => Err(invalid(path, &source, cx.problems)),
     }
+}
+
+fn parse(path: &Path, source: &Source<'_>) -> Result<Node, ManifestError> {
+    Node::parse(source, source.text()).map_err(|(span, error)| {
+        let problem = ManifestProblem {
+            location: source.locate(span),
+            kind: ManifestErrorKind::Yaml(error),
+            conflict: None,
+        };
+        invalid(path, source, vec![problem])
+    })
+}
+
+/// Fails at once, because the other sections would only report the queues that a broken preset did not declare.
+fn expand(
+    path: &Path,
+    source: &Source<'_>,
+    mut file: Node,
+    root: &Path,
+    preset_files: &mut PresetFiles,
+) -> Result<Expanded, ManifestError> {
+    let libraries = presets::expand(&mut file, root, preset_files).map_err(|problems| {
+        let problems = problems.into_iter().map(|(span, kind)| ManifestProblem {
+            location: source.locate(span),
+            kind: *kind,
+            conflict: None,
+        });
+        invalid(path, source, problems.collect())
+    })?;
+    Ok(Expanded { file, libraries })
+}
+
+fn invalid(path: &Path, source: &Source<'_>, problems: Vec<ManifestProblem>) -> ManifestError {
+    let name = path.display().to_string();
+    let masked = source.masked(SecretsKeys::ALL.names);
+    ManifestError::Invalid(Box::new(InvalidManifest::new(name, masked, problems)))
 }
 
 #[cfg(test)]

@@ -5,11 +5,13 @@ mod load;
 mod names;
 mod samples;
 pub(crate) mod saved;
+pub(crate) mod versions;
 mod warnings;
 
 pub(crate) use self::load::RootKeys;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
@@ -21,6 +23,7 @@ use rehearsal_core::text::short_list;
 use rehearsal_core::url::match_path;
 
 use self::load::{FileKind, read_file, read_manifest, read_mutants_file};
+use self::versions::{Version, Versions};
 use crate::error::problem::ManifestProblem;
 use crate::error::{InvalidManifest, ManifestError};
 use crate::presets;
@@ -42,6 +45,7 @@ use crate::sections::network::Network;
 use crate::sections::operator::{Observation, OperatorCommand};
 use crate::sections::pattern::Pattern;
 use crate::sections::processes::Process;
+use crate::sections::rollout::Rollout;
 use crate::sections::secrets::Secrets;
 use crate::sections::settings::Setting;
 use crate::sections::stages::{Stage, StageTrigger};
@@ -92,6 +96,7 @@ pub struct Manifest {
     /// The severity of each kind of behavior that is not always a bug, such as redelivery.
     pub findings: Findings,
     pub explore: Explore,
+    pub rollout: Rollout,
     pub mutants: Mutants,
     pub limits: Limits,
     pub network: Network,
@@ -118,8 +123,12 @@ pub struct Manifest {
     queries: Vec<Query>,
     /// The source text, with secrets masked.
     text: String,
+    /// The source text as it was written.
+    unmasked: Arc<str>,
     /// A digest of the text before masking.
     text_digest: u64,
+    /// Set if this manifest [unites two versions](Self::with_old_version).
+    versions: Option<Arc<Versions<Self>>>,
     saved: saved::SavedManifest,
 }
 
@@ -147,6 +156,72 @@ impl Manifest {
     fn add_sample(&mut self, sample: crate::SubmitSample) {
         self.saved.add_sample(&sample.path, &sample.head);
         self.messages.add_sample(sample);
+    }
+
+    /// Returns the manifest of a deployment in which this version runs beside an `old` one. `checkout` is the
+    /// directory with all files of the old version.
+    ///
+    /// # Errors
+    /// If the two contradict each other, as when different dependencies have the same address.
+    pub fn with_old_version(self, old: Self, checkout: PathBuf) -> Result<Self, ManifestError> {
+        let kind = FileKind::United(&old);
+        let mut united = read_file(&self.path, &self.unmasked, kind, |cx, file| {
+            read_manifest(cx, file, &self.path)
+        })?;
+        united.warnings.clone_from(&self.warnings);
+        united.lint_errors.clone_from(&self.lint_errors);
+        united.messages = self.messages.clone();
+        united.messages.add_old_kinds(&old.messages, &old.root);
+        let versions = Versions {
+            old,
+            new: self,
+            checkout,
+        };
+        united.versions = Some(Arc::new(versions));
+        Ok(united)
+    }
+
+    /// Returns the manifest that one version has by itself. Without an old version, that is this one.
+    pub fn of(&self, version: Version) -> &Self {
+        match (&self.versions, version) {
+            (None, _) => self,
+            (Some(versions), Version::Old) => &versions.old,
+            (Some(versions), Version::New) => &versions.new,
+        }
+    }
+
+    /// Returns the directory with all files of the old version, if there is one.
+    pub fn old_checkout(&self) -> Option<&Path> {
+        Some(&self.versions.as_ref()?.checkout)
+    }
+
+    /// Returns how `version` submits a `kind` of message. A kind that it lacks is submitted as in the other one.
+    pub fn submit_of(&self, version: Version, kind: Option<&str>) -> &crate::Submit {
+        let own = &self.of(version).messages;
+        let united = self.messages.submit_of(kind);
+        let is_own = kind.is_none_or(|kind| own.kinds.contains_key(kind));
+        match own.submit_of(kind) {
+            crate::Submit::None => united,
+            submit if is_own && united.sample().is_none() => submit,
+            _ => united,
+        }
+    }
+
+    /// Returns the commands that bring the database of an earlier version up to date.
+    pub fn migration(&self) -> &[Command] {
+        self.rollout.migrate.as_ref().unwrap_or(&self.prepare)
+    }
+
+    /// Returns the image of each process and command that has one.
+    pub fn images_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let processes = self.processes.values_mut();
+        let processes = processes.map(|process| &mut process.container.settings.image);
+        let operator = self.operator.values_mut().map(|one| &mut one.command);
+        let commands = operator
+            .chain(&mut self.prepare)
+            .chain(self.messages.commands_mut());
+        let commands = commands.map(|command| &mut command.image);
+        processes.chain(commands).flatten()
     }
 
     /// Returns the form that a recording keeps. Mask its secrets before you write it.
@@ -240,7 +315,8 @@ impl Manifest {
             })
         };
         let mut texts = Vec::new();
-        for command in commands.chain(&self.prepare) {
+        let migration = self.rollout.migrate.iter().flatten();
+        for command in commands.chain(&self.prepare).chain(migration) {
             let root = |placeholder: &str| (placeholder == "root").then(|| ".".to_owned());
             let templates = command.words.iter().chain(command.environment.values());
             texts.extend(templates.filter_map(|template| template.render(&root).ok()));
@@ -255,6 +331,9 @@ impl Manifest {
             }
         }
         self.register_env_files(redactor, &texts);
+        if let Some(versions) = &self.versions {
+            versions.old.register_secrets(redactor);
+        }
     }
 
     /// Registers the secrets in the env files that the system may load. `texts` has the arguments and
@@ -336,7 +415,8 @@ impl Manifest {
             .operator
             .values()
             .map(|operator_command| &operator_command.command);
-        (self.prepare.iter().chain(operator)).chain(self.messages.commands())
+        let migration = self.rollout.migrate.iter().flatten();
+        (self.prepare.iter().chain(migration).chain(operator)).chain(self.messages.commands())
     }
 
     /// Returns whether a process or an operator command is told to use an HTTP proxy.

@@ -16,7 +16,7 @@ use rehearsal_core::normalized::Signature;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
-pub(crate) use self::expand::expand;
+pub(crate) use self::expand::{Libraries, expand};
 use crate::error::problem::ManifestErrorKind;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;

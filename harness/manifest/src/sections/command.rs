@@ -104,12 +104,15 @@ pub(crate) fn read_commands<'n>(
 ) -> Option<Vec<Command>> {
     let items = list(cx, node, title)?;
     let is_prepare = title == PREPARE;
+    let is_migration = title == super::rollout::MIGRATE;
     read_each(items.iter().enumerate(), |(index, item)| {
         let title = item_path(title, index);
         if matches!(item.value, Value::Table(_)) {
             let table = Table::read(cx, item, CommandKeys::ALL, title)?;
             if !is_prepare {
                 reject_inputs(cx, &table);
+            }
+            if !is_prepare && !is_migration {
                 table.reject(
                     cx,
                     &[CommandKeys::IMAGE],
@@ -265,8 +268,10 @@ fn read_environment<'n>(
 }
 
 /// The type of value that [`read_commands`] accepts.
-pub(crate) const COMMAND_LIST: ValueType = ValueType::List(&ValueType::AnyOf(&[
+pub(crate) const COMMAND_LIST: ValueType = ValueType::List(&COMMAND);
+/// The type of one of its items.
+pub(crate) const COMMAND: ValueType = ValueType::AnyOf(&[
     ValueType::Text,
     ValueType::List(&ValueType::Scalar),
     ValueType::Table(CommandKeys::ALL),
-]));
+]);

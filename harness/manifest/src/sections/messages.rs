@@ -2,7 +2,7 @@
 //! call belongs to.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
@@ -194,6 +194,39 @@ impl Messages {
         let name = crate::sample::name_of(&sample.path);
         let submit = Some(Submit::Sample(Box::new(sample)));
         self.kinds.insert(name, MessageKind { submit, ..plain() });
+    }
+
+    /// Adds the kinds that only the `old` version in the directory `root` has. That includes a sample whose
+    /// name a later harvest has given to another message.
+    pub(crate) fn add_old_kinds(&mut self, old: &Self, root: &Path) {
+        let root = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
+        for (name, kind) in &old.kinds {
+            let submit = old.submit_of(Some(name));
+            let content = |submit: &Submit| std::fs::read(&submit.sample()?.path).ok();
+            let name = match self.kinds.get(name) {
+                _ if matches!(submit, Submit::None) => continue,
+                None => name.clone(),
+                Some(_) if content(submit) == content(self.submit_of(Some(name))) => continue,
+                Some(_) => format!("{name}-old"),
+            };
+            let kind = MessageKind {
+                content: kind.content.as_ref().map(|file| root.join(file)),
+                submit: Some(submit.clone()),
+                ..kind.clone()
+            };
+            self.kinds.insert(name, kind);
+        }
+    }
+
+    pub(crate) fn commands_mut(&mut self) -> impl Iterator<Item = &mut Command> {
+        let own = self.kinds.values_mut().flat_map(|kind| &mut kind.submit);
+        let commands = own
+            .chain([&mut self.submit])
+            .filter_map(|submit| match submit {
+                Submit::Command(submit) => Some(&mut submit.command),
+                _ => None,
+            });
+        commands.chain(&mut self.setup)
     }
 
     /// Returns whether there is any way to submit a message.

@@ -17,6 +17,7 @@ pub(crate) mod network;
 pub(crate) mod operator;
 pub(crate) mod pattern;
 pub(crate) mod processes;
+pub(crate) mod rollout;
 pub(crate) mod secrets;
 pub(crate) mod selector;
 pub(crate) mod settings;

@@ -35,6 +35,10 @@ impl<'t> Source<'t> {
         Self { text, line_starts }
     }
 
+    pub(crate) fn text(&self) -> &'t str {
+        self.text
+    }
+
     /// Returns a digest of the whole text, which is stable for one build of the harness.
     pub(crate) fn digest(&self) -> u64 {
         BuildHasherDefault::<DefaultHasher>::default().hash_one(self.text)

@@ -89,6 +89,16 @@ impl Engine {
         Ok(response.version.unwrap_or_default())
     }
 
+    /// Returns the digest that identifies the content of the image `name`.
+    ///
+    /// # Errors
+    /// Fails if the engine lacks that image.
+    pub async fn image_id(&self, name: &str) -> Result<String, EngineError> {
+        let image = self.docker().inspect_image(name).await;
+        let image = image.map_err(self.request_error("inspect an image"))?;
+        Ok(image.id.unwrap_or_else(|| name.to_owned()))
+    }
+
     pub(super) fn docker(&self) -> &Docker {
         &self.docker
     }

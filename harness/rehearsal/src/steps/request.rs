@@ -23,9 +23,6 @@ use super::count::Count;
 use super::waiting::wait_for_count;
 use super::{Messages, ScenarioWorld, Step, StepResult};
 
-/// The header that carries an idempotency key unless the manifest names another one.
-const DEFAULT_KEY_HEADER: &str = "idempotency-key";
-
 pub(super) const RECEIVED: &str =
     "the {dependency} received/receives {count} request(s) for {target}";
 pub(super) const AWAITED: &str = "the {dependency} received/receives {int} request(s) for {target}";
@@ -324,8 +321,7 @@ pub(super) fn request_contents(
             format!("cannot check the requests to the {service}: there were too many to keep");
         return Err(StepError::inconclusive(reason));
     };
-    let mut key_headers = rehearsal.key_headers(service);
-    key_headers.push(DEFAULT_KEY_HEADER.to_owned());
+    let key_headers = rehearsal.key_headers(service);
     let routes = rehearsal.manifest().dependencies[service].routes();
     let mut contents = Vec::new();
     for recorded in requests {

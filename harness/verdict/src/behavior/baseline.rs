@@ -328,6 +328,14 @@ fn checked(
     Ok(workload)
 }
 
+/// Returns the addresses that are never compared in a system that has made these `calls`.
+pub(crate) fn uncompared(manifest: &Manifest, calls: &[AnsweredCall]) -> Vec<String> {
+    ignored(
+        manifest,
+        &queue_bookkeeping(manifest, &libraries(manifest), calls),
+    )
+}
+
 /// Returns the addresses that are never compared.
 fn ignored(manifest: &Manifest, queue_bookkeeping: &BTreeSet<String>) -> Vec<String> {
     let ignore = manifest.explore.ignore.iter().chain(queue_bookkeeping);
@@ -354,10 +362,7 @@ pub fn effects_of(
     controls: &FirstControls,
     run: &FaultFree,
 ) -> BTreeSet<String> {
-    let ignore = ignored(
-        manifest,
-        &queue_bookkeeping(manifest, &libraries(manifest), &run.calls),
-    );
+    let ignore = uncompared(manifest, &run.calls);
     let files = file_bookkeeping(manifest, controls, controls.fault_free.values());
     let filter = Filter::new(
         &ignore,

@@ -43,11 +43,11 @@ pub(crate) struct Expected {
 /// The arrays whose elements are in a different order in different fault-free runs, each with its
 /// store.
 #[derive(Clone, Debug, Default)]
-struct Unordered(BTreeSet<(Arc<StoreId>, String)>);
+pub(super) struct Unordered(BTreeSet<(Arc<StoreId>, String)>);
 
 impl Unordered {
     /// `runs` has the gained and the lost items of each run, as `Filter::changes` returns them.
-    fn find(runs: &[[Vec<Item>; 2]]) -> Self {
+    pub(super) fn find(runs: &[[Vec<Item>; 2]]) -> Self {
         let mut unordered = BTreeSet::new();
         // For each array, the order that its elements have in each run.
         let mut orders: HashMap<_, Vec<BTreeSet<_>>> = HashMap::new();
@@ -74,7 +74,7 @@ impl Unordered {
         Self(unordered)
     }
 
-    fn sort(&self, items: &mut [Item]) {
+    pub(super) fn sort(&self, items: &mut [Item]) {
         for (store, path) in self.0.iter().rev() {
             let items = items.iter_mut().filter(|item| item.store == *store);
             items.for_each(|item| item.sort_array(path));
@@ -83,10 +83,10 @@ impl Unordered {
 }
 
 #[derive(Clone, Debug)]
-struct Template {
+pub(super) struct Template {
     /// The record as the first fault-free run wrote it.
-    example: Item,
-    patterns: BTreeMap<String, Pattern>,
+    pub(super) example: Item,
+    pub(super) patterns: BTreeMap<String, Pattern>,
     /// Whether a masked value [may be an outcome](may_be_outcome).
     is_in_doubt: bool,
 }
@@ -708,7 +708,7 @@ impl<'t, 'i> Matching<'t, 'i> {
 
 /// Derives one template for each record of the first run. Fails if a record has no counterpart in
 /// another run, or if an outcome such as a status differs between the runs.
-fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference>> {
+pub(super) fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference>> {
     let first = &runs[0].0;
     let counterparts = runs.iter().map(|(items, _)| counterparts(first, items));
     let counterparts = counterparts.collect::<Result<Vec<_>, _>>()?;

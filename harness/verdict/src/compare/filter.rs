@@ -123,6 +123,15 @@ impl Filter {
         filter
     }
 
+    /// Also leaves out the bookkeeping that `other` has learned from another version of the system.
+    pub(crate) fn include(&mut self, other: Self, idle: &State) {
+        self.transient.extend(other.transient);
+        for (key, leaves) in other.volatile {
+            self.volatile.entry(key).or_default().extend(leaves);
+        }
+        self.idle = self.apply(&self.idle, &idle.period);
+    }
+
     /// Returns the items that `state` has gained and those that it has lost, compared with an idle
     /// system. A changed record is in both lists.
     pub(super) fn changes(&self, state: &State) -> [Vec<Item>; 2] {

@@ -8,6 +8,7 @@
 //! Nothing here knows which message a record belongs to. Every record is compared unless a control
 //! run or the manifest gives a reason to leave it out.
 
+mod blend;
 mod difference;
 mod expected;
 mod files;
@@ -15,6 +16,7 @@ mod filter;
 mod item;
 mod pattern;
 
+pub(crate) use self::blend::{Deviation, DeviationKind, References};
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
 pub(crate) use self::difference::{describe_all, ignore_hint, ignore_line, looks_like_bookkeeping};
 pub use self::expected::Comparison;
@@ -23,6 +25,7 @@ pub(crate) use self::files::FileBookkeeping;
 pub(crate) use self::filter::{Filter, covers};
 pub use self::item::State;
 pub use self::pattern::parse_time;
+pub(crate) use self::pattern::skeleton;
 
 /// The name of the store with the requests that the system has refused in a race.
 pub const REPLIES: &str = "(replies)";

@@ -433,7 +433,7 @@ pub(super) fn words(mut text: &str) -> Vec<&str> {
 }
 
 /// Replaces each run of ID characters that looks generated with `*`.
-pub(super) fn skeleton(text: &str) -> String {
+pub(crate) fn skeleton(text: &str) -> String {
     static ID: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(?-u)[\w-]*\d[\w-]*|[[:alpha:]]{20,}").expect("the regex is valid")
     });

@@ -129,6 +129,14 @@ impl StackTrace {
         line.map_or("", |line| line.trim())
     }
 
+    pub(crate) fn process(&self) -> &RoleName {
+        &self.process
+    }
+
+    pub(crate) fn mentions(&self, text: &str) -> bool {
+        self.lines.iter().any(|line| line.contains(text))
+    }
+
     fn frames(&self) -> impl Iterator<Item = &str> {
         self.lines
             .iter()

@@ -240,6 +240,12 @@ impl Routine {
         self.0.insert(role.clone(), routine);
     }
 
+    /// Takes the routine of `role` from `other`, which has learned it from another version.
+    pub fn adopt(&mut self, role: &RoleName, other: &Self) {
+        let routine = other.0.get(role).cloned();
+        self.0.insert(role.clone(), routine.unwrap_or_default());
+    }
+
     /// Adds calls that an idle system makes only after minutes. Nothing waits for their repeats.
     pub fn add_rare_calls(&mut self, calls: &[AnsweredCall]) {
         for answered in calls {

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rehearsal_core::duration::describe;
 use rehearsal_core::redact::printable;
 use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Child, Logs, ProcessSpec, StartError, Variables, override_variable};
+use rehearsal_process::{
+    Child, Logs, ProcessSpec, Registry, StartError, Variables, override_variable,
+};
 use rehearsal_proxy::dependency::ProgressFn;
 
 use super::EnvironmentError;
@@ -47,6 +49,41 @@ pub(super) fn toolchain_variables(environment: &Variables) -> Variables {
     let mut variables = environment.clone();
     variables.retain(|name, _| NAMES.iter().any(|known| name == known));
     variables
+}
+
+/// Runs `build` commands.
+pub(super) struct Builder<'a> {
+    /// See [`toolchain_variables`].
+    pub(super) toolchain: Variables,
+    /// The directory of the logs.
+    pub(super) logs: &'a Path,
+    pub(super) registry: &'a Registry,
+    pub(super) report: &'a ProgressFn,
+}
+
+impl Builder<'_> {
+    /// Runs the commands of `manifest`, each after `adjust` has changed how it starts.
+    pub(super) async fn run(
+        &self,
+        manifest: &Manifest,
+        log: &str,
+        adjust: impl Fn(&mut ProcessSpec),
+    ) -> Result<(), EnvironmentError> {
+        let values = BTreeMap::from([("root".to_owned(), manifest.root_for_commands())]);
+        for command in &manifest.build {
+            (self.report)(&format!("building: {}", display_command(command)));
+            let variables = self.toolchain.clone();
+            let log = self.logs.join(log);
+            let (invocation, mut spec) =
+                Invocation::new(manifest, "build", command, &values, variables, log)?;
+            adjust(&mut spec);
+            let started = Child::start(spec, self.registry).await;
+            invocation
+                .wait(started, std::future::pending(), self.report)
+                .await?;
+        }
+        Ok(())
+    }
 }
 
 /// One run of a command.
@@ -189,7 +226,7 @@ impl Invocation {
 
 /// Returns the end of a command's output. Node.js, Ruby and Java print an error before its stack trace, so
 /// only the first frames of a trace are kept.
-fn excerpt(lines: &[String]) -> String {
+pub(in crate::rehearsal) fn excerpt(lines: &[String]) -> String {
     const MAX_FRAMES: usize = 3;
     let is_frame = |line: &str| {
         let text = line.trim_start();

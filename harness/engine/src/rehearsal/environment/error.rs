@@ -45,6 +45,26 @@ pub enum EnvironmentError {
         output: String,
         log: String,
     },
+    /// The `build` of the old version has failed.
+    #[error(
+        "cannot build the old version: {0}\nits build may change only its own directory, so it must \
+         install its packages there"
+    )]
+    OldBuild(Box<Self>),
+    /// The `build` of the old version has tried to change the packages that the new version uses.
+    #[error(
+        "the `build` of the old version installs packages outside its directory, such as {}; nothing was \
+         changed; make `build` install them into the project, as with `python3 -m venv .venv`, and start the \
+         processes from there",
+        .0.display()
+    )]
+    SharedPackages(std::path::PathBuf),
+    /// The old and the new version have the same images.
+    #[error(
+        "both versions would run the same code, because {old} and {new} are the same image; pass the image \
+         of the old version with `--from-image`"
+    )]
+    SameImage { old: String, new: String },
     /// A `prepare` command kept running after it was refused an address.
     #[error("the `{section}` command `{command}` in {manifest} was stopped; see {log}")]
     CommandStopped {

@@ -9,6 +9,7 @@
 mod cache;
 mod command;
 mod error;
+mod old_version;
 mod prepare;
 mod written_files;
 
@@ -23,7 +24,8 @@ use futures::future::BoxFuture;
 
 pub use self::cache::clean_cache;
 use self::cache::{Cache, Found};
-use self::command::{Invocation, display_command, toolchain_variables};
+pub(super) use self::command::excerpt;
+use self::command::{Builder, toolchain_variables};
 pub use self::error::EnvironmentError;
 use self::prepare::Preparation;
 use super::dependencies::Dependencies;
@@ -48,11 +50,11 @@ use rehearsal_core::redact::redactor;
 use rehearsal_core::state::SCRATCH;
 use rehearsal_inputs::{Checkout, Inputs};
 use rehearsal_manifest::StageTrigger;
-use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_manifest::{Manifest, Provide, Version};
 use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
 use rehearsal_process::{
-    Child, Disks, Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables,
+    Disks, Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables,
     WatchdogCommand,
 };
 use rehearsal_proxy::dependency::ProgressFn;
@@ -200,8 +202,18 @@ impl Environment {
         let library = install_library(&registry);
         let shared = library.as_ref().ok().map(Library::directory);
         let protection = Protection::open(&manifest, &registry, shared, kind.needs_engine)?;
+        let builder = Builder {
+            toolchain,
+            logs: &logs,
+            registry: &registry,
+            report: &report,
+        };
+        let old = manifest.of(Version::Old);
+        if let Some(checkout) = manifest.old_checkout().filter(|_| !old.build.is_empty()) {
+            old_version::build(&builder, old, checkout, &protection).await?;
+        }
         if !options.built && !manifest.build.is_empty() {
-            build(&manifest, &toolchain, &logs, &registry, &report).await?;
+            builder.run(&manifest, "build.log", |_| {}).await?;
             // The build may have written an env file.
             manifest.register_secrets(redactor());
         }
@@ -251,7 +263,13 @@ impl Environment {
     /// Prepares the template databases and the files. Restores them from the cache if possible. Otherwise runs
     /// the `prepare` commands, and caches the result.
     async fn initialize(&mut self, report: &ProgressFn) -> Result<(), EnvironmentError> {
-        if self.manifest.prepare.is_empty() {
+        if let Some(engine) = &self.servers.context.engine
+            && self.has_containers
+            && self.manifest.old_checkout().is_some()
+        {
+            old_version::check_images(&self.manifest, engine).await?;
+        }
+        if self.manifest.of(Version::Old).prepare.is_empty() {
             return Ok(());
         }
         let files = Arc::new(Files::for_prepare(&self.protection, Layers::Preparing)?);
@@ -267,6 +285,8 @@ impl Environment {
     ) -> Result<(), EnvironmentError> {
         let cache = if self.options.no_cache {
             Err("--no-cache".to_owned())
+        } else if self.manifest.old_checkout().is_some() {
+            Err("they belong to the old version".to_owned())
         } else {
             let format = self.servers.data_format();
             format.and_then(|format| {
@@ -661,29 +681,6 @@ fn sweep(options: &EnvironmentOptions, needs_engine: bool, report: &(dyn Fn(&str
     }
 }
 
-/// Runs the `build` commands.
-async fn build(
-    manifest: &Manifest,
-    toolchain: &Variables,
-    logs: &Path,
-    registry: &Registry,
-    report: &ProgressFn,
-) -> Result<(), EnvironmentError> {
-    let values = BTreeMap::from([("root".to_owned(), manifest.root_for_commands())]);
-    for command in &manifest.build {
-        report(&format!("building: {}", display_command(command)));
-        let variables = toolchain.clone();
-        let log = logs.join("build.log");
-        let (invocation, spec) =
-            Invocation::new(manifest, "build", command, &values, variables, log)?;
-        let started = Child::start(spec, registry).await;
-        invocation
-            .wait(started, std::future::pending(), report)
-            .await?;
-    }
-    Ok(())
-}
-
 /// Starts the shared servers, then the driver and what depends on its address.
 async fn start(
     servers: &mut Servers,
@@ -700,14 +697,20 @@ async fn start(
         library,
         ..
     } = &servers.context;
-    let processes = manifest
-        .processes
-        .values()
+    let versions = || {
+        Version::BOTH
+            .into_iter()
+            .map(|version| manifest.of(version))
+    };
+    let processes = versions()
+        .flat_map(|manifest| manifest.processes.values())
         .map(|process| process.container.settings.clone());
-    let commands = manifest.commands().map(|command| ContainerSettings {
-        image: command.image.clone(),
-        ..ContainerSettings::default()
-    });
+    let commands = versions()
+        .flat_map(Manifest::commands)
+        .map(|command| ContainerSettings {
+            image: command.image.clone(),
+            ..ContainerSettings::default()
+        });
     let settings: Vec<_> = processes.chain(commands).collect();
     let context = DriverContext {
         registry,

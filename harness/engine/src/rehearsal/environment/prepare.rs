@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use rehearsal_clock::Time;
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::{Command, Manifest, Provide};
+use rehearsal_manifest::{Command, Manifest, Provide, Version};
 use rehearsal_process::{Child, Driver};
 use rehearsal_proxy::dependency::stub::{ContentSource, Stub, StubContent, StubRoute};
 use rehearsal_proxy::dependency::{DatabaseTemplate, ProgressFn};
@@ -31,6 +31,7 @@ const SECTION: &str = "prepare";
 
 /// The parts of a run that the commands need.
 pub(super) struct Preparation<'a> {
+    /// With two versions, the old one's commands run.
     pub(super) manifest: &'a Manifest,
     pub(super) servers: &'a Servers,
     pub(super) network: &'a Arc<Network>,
@@ -75,7 +76,7 @@ impl Preparation<'_> {
         let mut provided = Provided::default();
         // Do not return on an error. The proxies and leases must be released in any case.
         let mut result = self.provide(replacement, &mut provided).await;
-        for (command, number) in self.manifest.prepare.iter().zip(1..) {
+        for (command, number) in self.own_manifest().prepare.iter().zip(1..) {
             if result.is_ok() {
                 result = self
                     .run_command(command, number, &provided, redirects, log)
@@ -107,6 +108,10 @@ impl Preparation<'_> {
         Err(EnvironmentError::Refused { refusals, error })
     }
 
+    fn own_manifest(&self) -> &Manifest {
+        self.manifest.of(Version::Old)
+    }
+
     fn is_in_image(&self, command: &Command) -> bool {
         command.image.is_some() && self.network.has_containers()
     }
@@ -121,7 +126,7 @@ impl Preparation<'_> {
         replacement: Option<&dyn DatabaseTemplate>,
         provided: &mut Provided,
     ) -> Result<(), EnvironmentError> {
-        let commands = &self.manifest.prepare;
+        let commands = &self.own_manifest().prepare;
         let encryption = &self.servers.encryption;
         let listen_ip: IpAddr = if commands.iter().any(|command| self.is_in_image(command)) {
             self.driver.host_address()
@@ -180,7 +185,7 @@ impl Preparation<'_> {
         }
         provided
             .values
-            .insert("root".to_owned(), self.manifest.root_for_commands());
+            .insert("root".to_owned(), self.own_manifest().root_for_commands());
         Ok(())
     }
 
@@ -234,7 +239,7 @@ impl Preparation<'_> {
         let mut environment = aws_variables();
         environment.extend(self.servers.encryption.variables());
         let (invocation, mut spec) = Invocation::new(
-            self.manifest,
+            self.own_manifest(),
             SECTION,
             command,
             &provided.values,

@@ -161,6 +161,13 @@ impl Files {
             .is_some_and(|paths| paths.contains(path))
     }
 
+    /// Returns the addresses of the files that were written in the old version's own directory.
+    pub(super) fn written_by_old_version(&self) -> BTreeSet<String> {
+        let written = self.confinement.iter().flat_map(|files| files.written());
+        let own = written.filter(|path| self.protection.is_of_old_version(path));
+        own.map(|path| self.roots.describe(&path)).collect()
+    }
+
     /// Returns the writes that have not gone to this rehearsal's own files.
     pub(super) fn access(&self) -> FileAccess {
         let Some(files) = &self.confinement else {

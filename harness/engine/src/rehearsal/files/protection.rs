@@ -13,7 +13,7 @@ use rehearsal_containment::{
     Confinement, Layers, Refusal, RefusalCause, Sharing, Tree, Views, has_landlock,
 };
 use rehearsal_core::state::{HOME, PROJECT, TEMPORARY};
-use rehearsal_manifest::{Backlog, Manifest};
+use rehearsal_manifest::{Backlog, Manifest, Version};
 use rehearsal_process::Registry;
 
 use super::{absolute_variable, sqlite};
@@ -163,6 +163,29 @@ impl Protection {
         &self.roots
     }
 
+    /// Returns whether `path` is in the directory of the old version, which the new one does not see.
+    pub(super) fn is_of_old_version(&self, path: &Path) -> bool {
+        let project = self.roots.get(PROJECT);
+        self.roots.find(path).is_some_and(|(store, rest)| {
+            store == PROJECT && project.is_some_and(|project| project.join(rest) != path)
+        })
+    }
+
+    /// Creates the confinement for the build of an old version, which may really change only its `checkout`.
+    /// `root` is the directory of its manifest, which otherwise has a view.
+    pub(in crate::rehearsal) fn confine_build(
+        &self,
+        checkout: &Path,
+        root: &Path,
+    ) -> Result<(Option<Confinement>, Option<PathBuf>), FilesError> {
+        let temporary = self.create_temporary().map_err(FilesError::Create)?;
+        let own = canonical([checkout, root])
+            .chain(temporary.clone())
+            .collect();
+        let confinement = self.confine(Layers::Unprepared, own);
+        Ok((confinement.map_err(FilesError::Create)?, temporary))
+    }
+
     pub(super) fn uses_scratch(&self) -> bool {
         self.uses_scratch
     }
@@ -291,6 +314,13 @@ fn find_roots(manifest: &Manifest, registry: &Registry) -> Roots {
         (TEMPORARY, Some(PathBuf::from(TEMPORARY))),
         (TEMPORARY, absolute_variable(registry, "TMPDIR")),
         (HOME, absolute_variable(registry, "HOME")),
+        // Both versions name their files alike, so that their states can be compared.
+        (
+            PROJECT,
+            manifest
+                .old_checkout()
+                .map(|_| Path::new(".").join(&manifest.of(Version::Old).root)),
+        ),
         (PROJECT, Some(Path::new(".").join(&manifest.root))),
     ];
     let roots = roots
@@ -335,7 +365,8 @@ fn open_views(
         .0
         .iter()
         .filter(|(_, root)| !is_allowed(allowed, root));
-    let (project, other): (Vec<_>, Vec<_>) = wanted.partition(|(store, _)| *store == PROJECT);
+    let is_project = |(_, root): &&(_, PathBuf)| Some(root.as_path()) == roots.get(PROJECT);
+    let (project, other): (Vec<_>, Vec<_>) = wanted.partition(is_project);
     let project = project.first().map(|(_, path)| path.as_path());
     let other: Vec<PathBuf> = other.into_iter().map(|(_, path)| path.clone()).collect();
     let mut failure = "no directory can hold their layers".to_owned();
