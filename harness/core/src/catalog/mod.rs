@@ -379,6 +379,7 @@ fn describe(statement: &str, words: &[&str], references: &References) -> Stateme
         },
         may_write: may_write(statement),
         calls_function: calls_function(statement),
+        locks: crate::sql::Access::of(statement) == crate::sql::Access::Lock,
         has_arithmetic: statement.contains(['+', '-']),
         sources: names(false),
         joined: names(true),

@@ -142,6 +142,7 @@ impl<'de> Deserialize<'de> for Facts {
 /// All names are in lower case.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct StatementFacts {
     /// Identifies the normalized statement, for example among those of a commit.
     pub digest: u32,
@@ -152,6 +153,9 @@ pub struct StatementFacts {
     /// Whether it is a query or a `call` that runs code which may write.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub calls_function: bool,
+    /// Whether it locks rows or tables and changes none, as `select … for update` does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub locks: bool,
     /// Whether it may add or subtract.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_arithmetic: bool,

@@ -245,7 +245,9 @@ impl<'a, 'o> Race<'a, 'o> {
     /// The actor reads the damaged record, another one uses it, and the first writes it back.
     fn lost_update(&self, damage: &Difference) -> Option<Cause<'a>> {
         let read = self.reads().rfind(|read| uses(read, damage))?;
-        self.is_contended(self.overwrite(damage)?)
+        // After a locking read, it is the other actor that writes an outdated value.
+        let is_locked = read.call.facts.statements().iter().any(|one| one.locks);
+        (!is_locked && self.is_contended(self.overwrite(damage)?))
             .then_some((Shape::LostUpdate, read))
     }
 
@@ -424,6 +426,12 @@ mod tests {
             assert_eq!(cause(calls, others, kind, state), expected);
             assert_eq!(cause(calls, "update z", kind, state), "", "{calls}");
         }
+    }
+
+    #[test]
+    fn a_locking_read_loses_no_update() {
+        let calls = "select from a for update, update a";
+        assert_eq!(cause(calls, "update a", Changed, "a"), "");
     }
 
     #[test]

@@ -428,7 +428,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
             Symptom::WrongValue(difference) => !self.is_rewritten(difference),
             _ => false,
         };
-        (is_partial && self.is_split()).then_some((Shape::TwoWrites, *self.done.last()?))
+        // The application cannot put a write of its library into a transaction.
+        let is_own =
+            |call: &FlowCall| call.kind == CallKind::Enqueue || !self.flow.is_library_call(call);
+        (is_partial && self.is_split() && self.closing.is_some_and(is_own))
+            .then_some((Shape::TwoWrites, *self.done.last()?))
     }
 
     fn commit_without_enqueue(&self, symptom: Symptom<'a, 'w>) -> Option<Cause<'a>> {

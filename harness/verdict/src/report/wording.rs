@@ -558,7 +558,7 @@ pub(crate) fn fix(shape: Shape, medium: Medium) -> &'static str {
             "go on with the next job after an error, and give up on a job after a few attempts; jobs can then overtake it"
         }
         (Shape::NotResumed, _) => {
-            "reconnect without a limit on the attempts, or exit so that the process is restarted"
+            "reconnect without a limit on the attempts and subscribe again, or exit so that the process is restarted"
         }
         (Shape::StaleArgument, _) => {
             "pass the record's ID to the job, and write only the columns that it changes"
