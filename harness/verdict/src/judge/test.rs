@@ -782,14 +782,17 @@ impl<'a> Judge<'a> {
                 .assessment
                 .add(Mark::Inconclusive, ReasonId::UnfinishedWork, text);
         }
-        // The timeout is a second, unplanned fault, so the failure may not come from the tested
-        // one.
-        if observed.injected.has_timed_out && result.assessment.mark().is_failure() {
+        // The timeout is a second, unplanned fault, so a failure may not come from the tested one. And
+        // a race that passes may have ended before the other job ran.
+        let is_race = self.test.is_some_and(|test| test.fault == FaultKind::Race);
+        let doubtful = match result.assessment.mark() {
+            Mark::Survived if is_race => Some(Mark::Unreached),
+            mark => mark.is_failure().then_some(Mark::Inconclusive),
+        };
+        if let Some(mark) = doubtful.filter(|_| observed.injected.has_timed_out) {
             let text = "the process timed out while its call was held; lower `--jobs`, or increase \
                 the timeout of its client";
-            result
-                .assessment
-                .add(Mark::Inconclusive, ReasonId::FaultIncomplete, text);
+            result.assessment.add(mark, ReasonId::FaultIncomplete, text);
         }
         if let Some(waited) = observed.injected.endless_wait.map(describe) {
             let text = format!("the process still waited for the reply after {waited}");
