@@ -94,6 +94,7 @@ module RehearseHarvest
     # Returns what tells samples apart if their job is only enqueued, and runs no code.
     def describe(sample)
       tables = sample[:tables].reject { |_, table| table.empty? }.keys.map { |name| "table #{name}" }
+      tables << "enqueued by the application" if sample[:enqueued_by] == "application"
       request = sample[:request]
       tables + (request ? [request[:method] + request[:path].gsub(%r{/[^/]*\d[^/]*|\?.*}, "")] : [])
     end
@@ -123,11 +124,20 @@ module RehearseHarvest
         self.request = nil
       end
       message = wants?([name, :message]) && encode.call
-      add([name, :message], Found.new({ message: message, **state }, lines)) if message
+      producer = is_enqueued && !called_by_test? ? "application" : "test"
+      add([name, :message], Found.new({ message: message, enqueued_by: producer, **state }, lines)) if message
       lines
     end
 
     private
+
+    # Returns whether the nearest caller in the project is a test.
+    def called_by_test?
+      project = "#{RehearseHarvest.settings["project"]}/"
+      paths = caller_locations.filter_map(&:absolute_path)
+      own = paths.find { |path| path.start_with?(project) && !path.include?("/gems/") && !path.start_with?(__dir__) }
+      own&.start_with?("#{project}test/", "#{project}spec/")
+    end
 
     # A loop must not read all rows in each of its rounds.
     def wants?(key)

@@ -9,6 +9,8 @@ use rehearsal_manifest::sample::SEPARATOR;
 pub struct Candidate {
     pub name: String,
     pub is_request: bool,
+    /// Whether only a test is known to enqueue it, so that a rollout cannot rely on it.
+    pub is_from_test: bool,
     /// Its jobs and durable calls, or the reason why it does not work.
     pub effects: Result<BTreeSet<String>, String>,
 }
@@ -56,6 +58,7 @@ pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
         (
             candidate.effects.is_err(),
             candidate.is_request == candidate.effects.is_err(),
+            candidate.is_from_test,
             candidate.name.clone(),
         )
     });
@@ -143,11 +146,20 @@ mod tests {
         let candidates = samples.iter().map(|(name, letters)| Candidate {
             name: (*name).to_owned(),
             is_request: name.contains("request"),
+            is_from_test: name.contains("direct"),
             effects: (!letters.is_empty())
                 .then(|| letters.chars().map(String::from).collect())
                 .ok_or_else(String::new),
         });
         candidates.collect()
+    }
+
+    #[test]
+    fn prefers_the_message_that_the_application_has_enqueued() {
+        assert_eq!(
+            kept(&[("a#direct", "x"), ("a#message", "x")]),
+            ["a#message"]
+        );
     }
 
     fn kept(samples: &[(&str, &str)]) -> Vec<String> {

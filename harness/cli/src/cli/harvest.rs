@@ -19,6 +19,7 @@ use rehearsal_harvest::{
 };
 use rehearsal_init::record::Recording;
 use rehearsal_manifest::Manifest;
+use rehearsal_manifest::sample::Producer;
 use rehearsal_manifest::sample::is_sample;
 use rehearsal_run::scheduler::block_on;
 use rehearsal_run::{Exit, Interrupt};
@@ -234,8 +235,8 @@ fn replay_all(
     console: &mut Console,
 ) -> Result<(Vec<Candidate>, BTreeSet<String>), CommandError> {
     let mut registered = BTreeSet::new();
-    // The latest replay of each sample, and whether the sample is a request rather than a message.
-    let mut replays: BTreeMap<String, (Replay, bool)> = BTreeMap::new();
+    // The latest replay of each sample, and whether it may have lacked a stub.
+    let mut replays: BTreeMap<String, (Candidate, bool)> = BTreeMap::new();
     let path = &manifest.path;
     for round in 1..=MAX_ROUNDS {
         let text = std::fs::read_to_string(path).map_err(failed)?;
@@ -249,7 +250,7 @@ fn replay_all(
                 && store.includes(name)
                 && replays
                     .get(name)
-                    .is_none_or(|(replay, _)| replay.may_need_stub)
+                    .is_none_or(|(_, may_need_stub)| *may_need_stub)
         });
         if names.is_empty() {
             break;
@@ -275,8 +276,15 @@ fn replay_all(
                 has_fallback = true;
                 continue;
             }
-            let is_request = !manifest.messages.submit_of(Some(&replay.name)).is_direct();
-            replays.insert(replay.name.clone(), (replay, is_request));
+            let submit = manifest.messages.submit_of(Some(&replay.name));
+            let producer = submit.sample().and_then(|sample| sample.head.enqueued_by);
+            let candidate = Candidate {
+                name: replay.name.clone(),
+                is_request: !submit.is_direct(),
+                is_from_test: producer == Some(Producer::Test),
+                effects: replay.effects,
+            };
+            replays.insert(replay.name, (candidate, replay.may_need_stub));
         }
         let mut recording = Recording::new(path, &text);
         let has_new_stubs = recording.add_stubs(&manifest, &run.directory, requests);
@@ -292,13 +300,7 @@ fn replay_all(
             break;
         }
     }
-    let candidates = replays
-        .into_values()
-        .map(|(Replay { name, effects, .. }, is_request)| Candidate {
-            name,
-            is_request,
-            effects,
-        });
+    let candidates = replays.into_values().map(|(candidate, _)| candidate);
     Ok((candidates.collect(), registered))
 }
 

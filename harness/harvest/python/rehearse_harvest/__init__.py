@@ -60,7 +60,8 @@ def on_job(name, encode, is_enqueued):
         current.request = None
     if current.wants((name, "message")):
         with hooks.reporting(f"save a sample of `{name}`"):
-            current.add((name, "message"), lines, {"message": encode(), **current.state()})
+            producer = "application" if is_enqueued and not reach.is_called_by_test() else "test"
+            current.add((name, "message"), lines, {"message": encode(), "enqueued_by": producer, **current.state()})
         hooks.during_call(reach.tracing(name, lines))
 
 
@@ -130,6 +131,8 @@ def end(has_passed):
 def describe(sample):
     """Returns what tells samples apart if their job is a mock, and runs no code."""
     facts = {f"table {name}" for name, table in sample["tables"].items() if table.get("rows")}
+    if sample.get("enqueued_by") == "application":
+        facts.add("enqueued by the application")
     if "request" in sample:
         facts.add(sample["request"]["method"] + re.sub(r"/[^/]*\d[^/]*|\?.*", "", sample["request"]["path"]))
     return facts
