@@ -39,7 +39,8 @@ fn every_mutant_applies() {
 
 #[test]
 fn catalog_matches_patches() {
-    let mut listed = BTreeSet::new();
+    // The old version is made like a mutant, but is no bug.
+    let mut listed = BTreeSet::from(["old-version"]);
     let keys = CATALOG.lines().filter(|line| !line.starts_with([' ', '#']));
     for name in keys.filter_map(|key| key.strip_suffix(':')) {
         assert!(listed.insert(name), "mutants.yaml lists `{name}` twice");

@@ -268,6 +268,11 @@ impl Project for Suite {
     }
 
     fn skip_reason(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
+        if tags.iter().any(|tag| tag == steps::ROLLOUT_TAG)
+            && self.manifest.old_checkout().is_none()
+        {
+            return Some("requires `--from`".to_owned());
+        }
         // Ignore an invalid driver name here, because `prepare` reports it.
         let driver = self.driver(run).ok()?;
         // A scenario that is tagged with drivers, such as `@containers`, runs only with one of

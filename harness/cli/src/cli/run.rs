@@ -13,10 +13,12 @@ use rehearsal_gherkin::report::{
 use rehearsal_gherkin::{
     Plan, Project as _, RunInfo, RunOptions, Scenario, ScenarioInfo, ScenarioOutcome, rehearse,
 };
+use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 use rehearsal_run::shards::{ShardFile, copy_files};
 
 use super::known_failures::{Gated, conclude};
+use super::old_version::{FromArguments, Samples};
 use super::options::{AcceptArguments, SystemArguments};
 use super::output::{KeepArgument, ReportArgument, create_run_directory, report_errors, route};
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
@@ -34,6 +36,8 @@ pub(super) struct RunArguments {
     selection: SelectionArguments,
     #[command(flatten)]
     system: SystemArguments,
+    #[command(flatten)]
+    from: FromArguments,
     /// Number of scenarios to run in parallel [default: two per CPU core]
     ///
     /// If the CPU is idle, rehearse may exceed the default by four. It never exceeds a value that
@@ -101,9 +105,17 @@ pub(super) fn run(
     if arguments.list {
         return list::list(&scenarios, arguments.format, console);
     }
-    let project = application
-        .suite(&arguments.system.manifest.path())
-        .map_err(CommandError::invalid)?;
+    let manifest =
+        Manifest::load(&arguments.system.manifest.path()).map_err(CommandError::invalid)?;
+    let (manifest, _checkout) = if arguments.from.is_given() {
+        let old = arguments
+            .from
+            .open(application, manifest, Samples::Omitted)?;
+        (old.united, old.guard)
+    } else {
+        (manifest, None)
+    };
+    let project = application.suite_from_manifest(manifest);
     let library = project
         .step_library()
         .compile()
@@ -245,6 +257,7 @@ fn rerun_args(arguments: &RunArguments) -> Vec<String> {
     {
         args.extend(["--reports".to_owned(), reports.display().to_string()]);
     }
+    args.extend(arguments.from.to_args());
     if arguments.seed != DEFAULT_SEED {
         args.extend(["--seed".to_owned(), arguments.seed.to_string()]);
     }

@@ -29,6 +29,7 @@ mod phrase;
 mod process;
 mod queue;
 mod receipt;
+mod release;
 mod reply;
 mod request;
 mod sequence;
@@ -48,6 +49,7 @@ pub use exploration::finding_as_scenario;
 pub(crate) use fault::{point, validate};
 pub(crate) use message::{declare, submit_in_order};
 pub(crate) use outage::{end_outage, unconditional_outage};
+pub(crate) use release::ROLLOUT_TAG;
 pub(crate) use total::total_when_idle;
 pub(crate) use waiting::wait_for_stage;
 pub use world::ScenarioWorld;
@@ -97,6 +99,9 @@ pub(crate) fn step_library(
             move |_, steps| call_pattern::check_patterns(&manifest, steps)
         })
         .with_check(|_, steps| exploration::check(steps))
+        .with_check(|_, steps| {
+            checks::release::check(steps.iter().map(|(expression, _)| *expression))
+        })
         .with_check(declared::check)
         .with_check(move |_, steps| submitted::check(&submissions, steps))
         .with_check(|scenario, _| tags::check(scenario))
@@ -159,6 +164,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("processes", process::crashes()),
         ("processes", faults(partition::definitions())),
         ("processes", faults(instance::definitions())),
+        ("releases", release::definitions()),
         (ORDER, waiting::definitions()),
         (ORDER, outcome::conditions()),
         (ORDER, queue::conditions(manifest)),

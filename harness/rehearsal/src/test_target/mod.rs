@@ -344,8 +344,10 @@ pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOpti
 }
 
 /// Returns whether a scenario counts as an ignored test. This includes scenarios tagged
-/// `@containers`, because a plain `cargo test` must not require a container engine.
+/// `@containers`, because a plain `cargo test` must not require a container engine, and those tagged
+/// `@rollout`, which need `rehearse run --from`.
 fn is_ignored(tags: &[String]) -> bool {
-    tags.iter()
-        .any(|tag| ["ignore", "ignored", "containers"].contains(&tag.as_str()))
+    tags.iter().any(|tag| {
+        ["ignore", "ignored", "containers", crate::steps::ROLLOUT_TAG].contains(&tag.as_str())
+    })
 }

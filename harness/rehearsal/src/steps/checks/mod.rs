@@ -3,5 +3,6 @@
 pub(super) mod declared;
 pub(super) mod instances;
 pub(super) mod order;
+pub(super) mod release;
 pub(super) mod submitted;
 pub(super) mod tags;
