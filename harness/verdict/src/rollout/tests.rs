@@ -1,1 +1,298 @@
+//! Judges rollouts of a made-up job that sends one mail.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use rehearsal_core::state::{Record, Store, StoreKind};
+use rehearsal_manifest::Version::{self, New, Old};
+use rehearsal_run::Exit;
+
+use super::*;
+use crate::compare::State;
+use crate::for_tests::{manifest, receive};
+use crate::model::health::StackTrace;
+use crate::recording::control::FirstControls;
+
+fn state(mails: usize) -> State {
+    let mail = |_| Record::new([("method", "POST".into()), ("path", "/mails".into())]);
+    let store = Store::new(
+        StoreKind::Requests,
+        "partner".to_owned(),
+        (0..mails).map(mail).collect(),
+    );
+    State::new(vec![store], SystemTime::now(), SystemTime::now())
+}
+
+/// The worker of the `version` receives the job, and sends this many `mails`.
+fn sends(version: Version, mails: usize) -> Observation {
+    Observation {
+        state: Some(state(mails)),
+        calls: vec![(version, receive(1))],
+        ..Observation::default()
+    }
+}
+
+fn discards(version: Version) -> Observation {
+    let output =
+        "Traceback (most recent call last):\n  File \"app.py\", line 1, in run\nKeyError: 'send'\n";
+    let trace = StackTrace::find_all(&"worker".into(), output).remove(0);
+    Observation {
+        exceptions: vec![(version, trace)],
+        ..sends(version, 0)
+    }
+}
+
+fn fails(failure: Failure) -> Observation {
+    Observation {
+        failure: Some(failure),
+        ..Observation::default()
+    }
+}
+
+fn works(script: Script) -> Observation {
+    match script {
+        Script::Reference(version) | Script::SecondReference(version) => sends(version, 1),
+        Script::OldMessage | Script::OldSchema => sends(New, 1),
+        _ => sends(Old, 1),
+    }
+}
+
+struct Rollout {
+    recording: Recording,
+    jobs: Vec<Judged>,
+}
+
+impl Rollout {
+    fn new(form: Form, migrates: bool) -> Self {
+        let idle = || FirstControls {
+            routine: Arc::default(),
+            idle: vec![state(0)],
+            restarted: Vec::new(),
+            idle_exceptions: Vec::new(),
+            startup: Vec::new(),
+            has_recurring_job: false,
+            fault_free: BTreeMap::new(),
+            failed: Vec::new(),
+            registered_jobs: [].into(),
+            periods: BTreeMap::new(),
+            timer_calls: [].into(),
+        };
+        let recording = Recording {
+            manifests: Version::BOTH.map(|_| manifest("").saved().clone()),
+            request: Request {
+                from: vec!["--from=v1".to_owned()],
+                overlap: Request::DEFAULT_OVERLAP,
+                order: Order::Rolling,
+                needs_rollback: false,
+                job_names: Vec::new(),
+                shard: None,
+            },
+            idle: Some([idle(), idle()]),
+            migrates,
+            unbuilt: Vec::new(),
+            subjects: vec![Subject {
+                kind: "mail".to_owned(),
+                form,
+                job: None,
+                declared: Version::BOTH.into(),
+                is_combined: false,
+                is_unchanged: false,
+                runs: Vec::new(),
+            }],
+        };
+        Self {
+            recording,
+            jobs: Vec::new(),
+        }
+    }
+
+    /// Makes the runs that the verdict asks for. Those that are not `unusual` work.
+    fn play(mut self, unusual: &[(Script, Observation)]) -> Result<Self, RolloutError> {
+        let manifest = manifest("");
+        loop {
+            let judged = judge([&manifest; 2], &self.recording, &self.recording.subjects[0])?;
+            if judged.missing.is_empty() {
+                self.jobs = vec![judged];
+                return Ok(self);
+            }
+            for run in judged.missing {
+                let found = unusual.iter().find(|(script, _)| *script == run.script);
+                let observation = found.map_or_else(|| works(run.script), |(_, own)| own.clone());
+                self.recording.subjects[0].runs.push((run, observation));
+            }
+        }
+    }
+
+    fn report(&self) -> Report<'_> {
+        Report {
+            request: &self.recording.request,
+            jobs: &self.jobs,
+            unbuilt: &[],
+            migrates: self.recording.migrates,
+            is_partial: false,
+            gate: Gate::default(),
+            system: &[],
+        }
+    }
+
+    fn verdicts(&self) -> Vec<Exit> {
+        verdicts(&self.report())
+    }
+}
+
+fn verdicts(report: &Report<'_>) -> Vec<Exit> {
+    report
+        .findings()
+        .iter()
+        .map(|finding| finding.verdict)
+        .collect()
+}
+
+fn action(migrates: bool, unusual: &[(Script, Observation)]) -> Rollout {
+    Rollout::new(Form::Action, migrates).play(unusual).unwrap()
+}
+
+#[test]
+fn a_safe_release_needs_six_runs_and_one_more_with_a_migration() {
+    for (migrates, runs) in [(false, 6), (true, 7)] {
+        let rollout = action(migrates, &[]);
+        assert_eq!(rollout.report().answer(), "safe to deploy and to roll back");
+        assert_eq!(rollout.recording.subjects[0].runs.len(), runs);
+        assert_eq!(rollout.verdicts(), []);
+    }
+}
+
+#[test]
+fn each_direction_has_its_deploy_plan() {
+    for (script, version, answer) in [
+        (
+            Script::OldMessage,
+            New,
+            "not safe to deploy while jobs are in flight",
+        ),
+        (
+            Script::NewMessage,
+            Old,
+            "deploy the workers first; no rollback",
+        ),
+        (
+            Script::NewSchema,
+            Old,
+            "stop the old version before you deploy; safe to roll back",
+        ),
+    ] {
+        let rollout = action(true, &[(script, discards(version))]);
+        assert_eq!(rollout.report().answer(), answer);
+        assert_eq!(rollout.verdicts(), [Exit::Failed], "{answer}");
+    }
+}
+
+#[test]
+fn a_failure_counts_only_in_a_deploy_that_can_have_it() {
+    let mut rollout = action(false, &[(Script::NewMessage, discards(Old))]);
+    rollout.recording.request.order = Order::WorkersFirst;
+    assert_eq!(rollout.verdicts(), [Exit::Passed]);
+    rollout.recording.request.needs_rollback = true;
+    assert_eq!(rollout.verdicts(), [Exit::Failed]);
+}
+
+#[test]
+fn a_job_that_waits_for_the_new_workers_only_prevents_a_rollback() {
+    let stranded = Observation {
+        waiting: [("mails".to_owned(), 1)].into(),
+        calls: Vec::new(),
+        ..sends(Old, 0)
+    };
+    let rollout = action(
+        false,
+        &[
+            (Script::NewMessage, sends(New, 1)),
+            (Script::Rollback, stranded),
+        ],
+    );
+    assert_eq!(rollout.report().answer(), "safe to deploy; no rollback");
+    assert_eq!(rollout.verdicts(), [Exit::Passed]);
+}
+
+#[test]
+fn a_repeated_effect_fails_without_any_exception() {
+    let rollout = action(false, &[(Script::OldMessage, sends(New, 2))]);
+    let title = &rollout.report().findings()[0].title;
+    assert!(title.contains("too often when an old message"), "{title}");
+}
+
+#[test]
+fn a_message_that_only_a_test_enqueues_gets_a_warning() {
+    for (form, verdict) in [
+        (Form::Message, Exit::Failed),
+        (Form::TestMessage, Exit::Passed),
+    ] {
+        let rollout = Rollout::new(form, false).play(&[(Script::Reference(New), discards(New))]);
+        assert_eq!(rollout.unwrap().verdicts(), [verdict]);
+    }
+}
+
+#[test]
+fn an_old_version_that_fails_by_itself_is_no_finding() {
+    let result = Rollout::new(Form::Action, false).play(&[(Script::Reference(Old), discards(Old))]);
+    assert!(matches!(result, Err(RolloutError::OldVersionFails { .. })));
+}
+
+#[test]
+fn a_migration_that_fails_on_old_rows_is_a_finding() {
+    let failed = fails(Failure::Migration("null value".to_owned()));
+    let rollout = action(true, &[(Script::Reference(New), failed)]);
+    assert!(rollout.report().answer().starts_with("not safe to deploy:"));
+    assert_eq!(rollout.verdicts(), [Exit::Failed]);
+}
+
+#[test]
+fn a_failure_of_the_harness_leaves_no_answer() {
+    let failed = fails(Failure::Harness("disk full".to_owned()));
+    let rollout = action(false, &[(Script::OldMessage, failed)]);
+    assert_eq!(
+        rollout.report().answer(),
+        "no answer: some runs have no verdict"
+    );
+    assert_eq!(rollout.verdicts(), [Exit::HarnessError]);
+}
+
+#[test]
+fn an_accepted_finding_does_not_cover_another_one() {
+    let mut file = AcceptedRollout::default();
+    let known = action(false, &[(Script::NewMessage, discards(Old))]);
+    known.report().accept(&mut file);
+    let gate = Gate {
+        accepted: Some(&file),
+        denies_warnings: false,
+    };
+    assert_eq!(
+        verdicts(&Report {
+            gate,
+            ..known.report()
+        }),
+        [Exit::Passed]
+    );
+    let other = action(false, &[(Script::OldMessage, discards(New))]);
+    assert_eq!(
+        verdicts(&Report {
+            gate,
+            ..other.report()
+        }),
+        [Exit::Failed]
+    );
+}
+
+#[test]
+fn a_recording_survives_its_file() {
+    let rollout = action(false, &[(Script::NewMessage, discards(Old))]);
+    let read = Rollout {
+        recording: Recording::from_json(&rollout.recording.to_json()).unwrap(),
+        jobs: Vec::new(),
+    };
+    assert_eq!(
+        read.play(&[]).unwrap().report().answer(),
+        rollout.report().answer()
+    );
+}
