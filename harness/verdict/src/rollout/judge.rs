@@ -75,6 +75,8 @@ pub struct Judged {
     /// The jobs that the message leads to, if the library names them.
     pub(super) jobs: Vec<String>,
     pub(super) is_unchanged: bool,
+    /// Whether no worker of either version does anything for the message.
+    pub(super) lacks_job: bool,
     pub outcomes: Vec<Outcome>,
     /// What was not checked, and why.
     pub(super) gaps: Vec<String>,
@@ -268,6 +270,17 @@ impl<'a> Judge<'a> {
             self.judged.gaps.push(gap);
         }
         self.references = usable;
+        let mut calls = usable.iter().flatten().flat_map(|run| &run.calls);
+        let is_by_worker =
+            |(_, call): &(_, AnsweredCall)| self.workers.contains(&call.call.incarnation.role);
+        if !self.workers.is_empty()
+            && usable.iter().any(Option::is_some)
+            && !calls.any(is_by_worker)
+        {
+            self.judged.lacks_job = true;
+            let gap = "any job, because no worker does anything for it";
+            self.judged.gaps.push(gap.to_owned());
+        }
         if self.is_message() && usable.iter().any(Option::is_some) {
             let gap = "its producer, because the sample is a queue message; only that its work finishes is checked";
             self.judged.gaps.push(gap.to_owned());

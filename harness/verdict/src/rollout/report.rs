@@ -179,6 +179,8 @@ impl<'a> Report<'a> {
             Some("some runs are missing")
         } else if self.request.shard.is_none() && !self.jobs.iter().any(is_tested) {
             Some("no message works with the old version")
+        } else if self.request.shard.is_none() && self.jobs.iter().all(|job| job.lacks_job) {
+            Some("no worker has run a job; `rehearse explore` shows why")
         } else {
             None
         }
@@ -351,6 +353,13 @@ impl<'a> Report<'a> {
             };
             let mark = Mark::of(test.outcome);
             causes.entry((mark, cause)).or_default().push((index, test));
+        }
+        // An exception that loses work in one run needs no warning for a run in which it does no harm.
+        let failed = causes
+            .keys()
+            .filter(|(mark, (version, _))| *mark == Mark::Failed && version.is_some());
+        for (_, cause) in failed.cloned().collect::<Vec<_>>() {
+            causes.shift_remove(&(Mark::Warning, cause));
         }
         let causes = causes.into_iter();
         let mut findings: Vec<_> = causes

@@ -296,3 +296,44 @@ fn a_recording_survives_its_file() {
         rollout.report().answer()
     );
 }
+
+#[test]
+fn workers_that_do_nothing_leave_no_answer() {
+    let nothing = Observation {
+        state: Some(state(0)),
+        ..Observation::default()
+    };
+    let references =
+        Version::BOTH.map(|version| [Script::Reference(version), Script::SecondReference(version)]);
+    let scripts = references.concat().into_iter().chain([
+        Script::OldMessage,
+        Script::NewMessage,
+        Script::Rollback,
+    ]);
+    let runs: Vec<_> = scripts.map(|script| (script, nothing.clone())).collect();
+    assert!(
+        action(false, &runs)
+            .report()
+            .answer()
+            .starts_with("no answer: no worker")
+    );
+}
+
+#[test]
+fn an_exception_is_reported_once() {
+    let retried = Observation {
+        calls: vec![(Old, receive(1)), (New, receive(2))],
+        state: Some(state(1)),
+        ..discards(Old)
+    };
+    let rollout = action(false, &[(Script::NewMessage, retried.clone())]);
+    assert_eq!(rollout.verdicts(), [Exit::Passed]);
+    let rollout = action(
+        true,
+        &[
+            (Script::NewMessage, retried),
+            (Script::NewSchema, discards(Old)),
+        ],
+    );
+    assert_eq!(rollout.verdicts(), [Exit::Failed]);
+}
