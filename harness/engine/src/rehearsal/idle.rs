@@ -250,6 +250,7 @@ impl IdleWaiter {
         }
         if reasons.is_empty() {
             reasons = self.stored_work().await?;
+            reasons.retain(|reason| !is_presumed(reason));
         }
         // Paused consumers do not poll, so messages may stay in their queues.
         if !reasons.is_empty() {
@@ -318,7 +319,10 @@ impl IdleWaiter {
         let (idle, _) = self.idle_timers(&reasons).await?;
         reasons.retain(|reason| !idle.contains(reason));
         reasons.extend(self.unsettled_queues().await?);
-        reasons.extend(self.stored_work().await?);
+        // Only a rollout must run every job, however far ahead it is.
+        let is_rollout = self.manifest.old_checkout().is_some();
+        let stored = self.stored_work().await?.into_iter();
+        reasons.extend(stored.filter(|reason| is_rollout || !is_presumed(reason)));
         reasons.extend(self.backlogs(&mut Progress::new()).await?);
         Ok(reasons)
     }
@@ -566,4 +570,8 @@ fn log_timeout(reasons: &[Reason]) {
         let kind = described.split(' ').next().unwrap_or_default();
         tracing::debug!(kind, "not idle at the time limit");
     }
+}
+
+fn is_presumed(reason: &Reason) -> bool {
+    matches!(reason, Reason::Stored { work, .. } if work.is_presumed)
 }

@@ -546,16 +546,14 @@ impl<'a> Player<'a> {
             }
         }
         for reason in self.deployment.pending().await? {
-            match reason {
+            let (place, count) = match reason {
                 Reason::Stored { work, .. } => {
-                    waiting.insert(work.location, work.count.try_into().unwrap_or(i64::MAX))
+                    (work.location, work.count.try_into().unwrap_or(i64::MAX))
                 }
-                Reason::Backlog {
-                    role,
-                    waiting: count,
-                } => waiting.insert(format!("the backlog of {role}"), count),
-                _ => None,
+                Reason::Backlog { role, waiting } => (format!("the backlog of {role}"), waiting),
+                _ => continue,
             };
+            *waiting.entry(place).or_default() += count;
         }
         Ok(())
     }

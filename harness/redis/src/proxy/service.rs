@@ -441,16 +441,17 @@ impl RedisService {
     /// members of each key.
     pub(crate) async fn stored_work(&self) -> Result<Vec<StoredWork>, ClientError> {
         let view = &self.view;
-        if !view.with_undeclared(|keys| keys.has_deliveries()) {
+        if !view.with_undeclared(|keys| keys.may_have_work()) {
             return Ok(Vec::new());
         }
         let mut found = Vec::new();
-        let mut add = |key: &Bytes, count: usize, due_in_seconds: Option<i64>| {
+        let mut add = |key: &Bytes, count: usize, due_in_seconds: Option<i64>, is_presumed| {
             if count > 0 {
                 found.push(StoredWork {
                     location: String::from_utf8_lossy(key).into_owned(),
                     count,
                     due_in_seconds,
+                    is_presumed,
                 });
             }
         };
@@ -460,7 +461,7 @@ impl RedisService {
             let count = view.with_undeclared(|keys| {
                 members.iter().filter(|member| keys.is_job(member)).count()
             });
-            add(key, count, None);
+            add(key, count, None, false);
         }
         for key in self
             .sorted_sets()
@@ -475,7 +476,13 @@ impl RedisService {
                 let due_in = |pair: &[Bytes]| keys.due_in(key, &pair[0], number(&pair[1])?);
                 members.chunks_exact(2).filter_map(due_in).collect()
             });
-            add(key, due.len(), due.iter().copied().min());
+            add(key, due.len(), due.iter().copied().min(), false);
+            let presumed: Vec<i64> = view.with_undeclared(|keys| {
+                let due_in =
+                    |pair: &[Bytes]| keys.presumed_due_in(key, &pair[0], number(&pair[1])?);
+                members.chunks_exact(2).filter_map(due_in).collect()
+            });
+            add(key, presumed.len(), presumed.iter().copied().min(), true);
         }
         Ok(found)
     }

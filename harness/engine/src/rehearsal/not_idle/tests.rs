@@ -163,6 +163,7 @@ fn scheduled_job_is_not_stuck() {
                 location: "retry".to_owned(),
                 count: 1,
                 due_in_seconds,
+                is_presumed: false,
             },
         }]
     };

@@ -66,8 +66,8 @@ impl UndeclaredKeys {
         }
     }
 
-    pub(crate) fn has_deliveries(&self) -> bool {
-        !self.delivered.is_empty()
+    pub(crate) fn may_have_work(&self) -> bool {
+        !self.delivered.is_empty() || !self.schedules.is_empty()
     }
 
     /// Returns the lists that may hold work.
@@ -93,6 +93,13 @@ impl UndeclaredKeys {
         // Remember the key here too, because `record_command` does not see a `ZADD` in a script.
         self.schedules.insert(key.clone());
         Some(seconds)
+    }
+
+    /// Like [`Self::due_in`], for a JSON object in a schedule that no worker has had yet.
+    pub(crate) fn presumed_due_in(&self, key: &Bytes, member: &[u8], score: f64) -> Option<i64> {
+        let is_new =
+            self.schedules.contains(key) && member.starts_with(b"{") && !self.is_job(member);
+        seconds_until(score, &self.time).filter(|_| is_new)
     }
 
     /// Returns whether `score` is a time for which a rehearsal should not simply wait. A job that is
@@ -143,6 +150,19 @@ mod tests {
         assert!(keys.due_in(&retry, RETRY, (now() + 60.0) * 1e3) > Some(0));
         let overdue = keys.due_in(&retry, RETRY, now() - 5.0);
         assert!(overdue.is_some_and(|seconds| seconds < 0));
+    }
+
+    #[test]
+    fn an_undelivered_object_in_a_schedule_is_presumed_to_be_a_job() {
+        let mut keys = UndeclaredKeys::default();
+        let schedule = Bytes::from("schedule");
+        let later = now() + 3600.0;
+        assert_eq!(keys.presumed_due_in(&schedule, JOB, later), None);
+        keys.schedules.insert(schedule.clone());
+        assert!(keys.presumed_due_in(&schedule, JOB, later) > Some(0));
+        assert_eq!(keys.presumed_due_in(&schedule, b"job-id", later), None);
+        keys.record_delivery(JOB.into());
+        assert_eq!(keys.presumed_due_in(&schedule, JOB, later), None);
     }
 
     #[test]
