@@ -42,6 +42,15 @@ pub(crate) fn are_workers_idle(manifest: &Manifest, flows: &[Flow]) -> bool {
     workers(manifest).next().is_some() && !workers(manifest).any(has_worked)
 }
 
+/// Returns the line that introduces the frames after `lines`. Ruby puts an empty line, the faulty code and a
+/// row of carets in between.
+fn line_before<'a>(lines: &'a [&'a str]) -> Option<&'a &'a str> {
+    match lines {
+        [.., error, "", _, carets] if carets.trim_start().starts_with('^') => Some(error),
+        _ => lines.last(),
+    }
+}
+
 /// An exception that a process has printed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StackTrace {
@@ -67,10 +76,11 @@ impl StackTrace {
                     .iter()
                     .take_while(|line| is_inside(line))
                     .count();
-            let shown = &lines[start.saturating_sub(1)..lines.len().min(end + 1)];
+            let shown = &lines[start..lines.len().min(end + 1)];
+            let shown = line_before(&lines[..start]).into_iter().chain(shown);
             traces.push(Self {
                 process: process.clone(),
-                lines: shown.iter().map(ToString::to_string).collect(),
+                lines: shown.map(ToString::to_string).collect(),
             });
         }
         traces.retain(|trace| !trace.is_only_a_stack() && !trace.is_warning());
@@ -303,5 +313,15 @@ mod tests {
         }
         assert_eq!(find("a.rb:3:in `f': boom (Net::Timeout)").len(), 1);
         assert_eq!(find("KeyError: boom\n/app/a.rb:3:in `perform'").len(), 1);
+    }
+
+    #[test]
+    fn highlighted_code_does_not_hide_a_ruby_error() {
+        let output = "NameError: uninitialized constant Survey\n\n  Object.const_get(name)\n        ^^^^^^^^^^\n/app.rb:1:in `run'\n";
+        let traces = StackTrace::find_all(&"worker".into(), output);
+        assert_eq!(
+            traces[0].headline(),
+            "NameError: uninitialized constant Survey"
+        );
     }
 }
