@@ -517,7 +517,15 @@ pub(crate) async fn restart_all(
         });
         try_join_all(processes.iter().map(async |process| {
             let rehearsal = deployment.rehearsal();
-            rehearsal.signal_one(process.clone(), signal).await?;
+            match rehearsal.signal_one(process.clone(), signal).await {
+                // PID 1 of a container can ignore SIGTERM. A deploy then kills it.
+                Err(_) if signal == Signal::SIGTERM => {
+                    rehearsal
+                        .signal_one(process.clone(), Signal::SIGKILL)
+                        .await?;
+                }
+                sent => sent?,
+            }
             kill_if_slow_to_exit(deployment, process).await
         }))
         .await?;
