@@ -149,9 +149,10 @@ impl Suite {
         let strict = false;
         let opened = self.open(run, self.driver(run)?, strict, on_progress).await;
         opened.map_err(|error| match &error {
-            EnvironmentError::Protocols(_) | EnvironmentError::Queries(_) => {
-                StepError::invalid(error.to_string())
-            }
+            EnvironmentError::Protocols(_)
+            | EnvironmentError::Queries(_)
+            | EnvironmentError::SameImage { .. }
+            | EnvironmentError::SharedPackages(_) => StepError::invalid(error.to_string()),
             _ => StepError::harness_error(error),
         })
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::{fmt, fs};
 
 use clap::Args;
 use miette::miette;
@@ -212,6 +212,13 @@ impl FromArguments {
             )));
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for FromArguments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = self.from.iter().chain(&self.from_image);
+        f.write_str(&names.cloned().collect::<Vec<_>>().join(" and "))
     }
 }
 

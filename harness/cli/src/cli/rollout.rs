@@ -119,13 +119,8 @@ pub(super) fn rollout(
         .announce(&info)
         .map_err(CommandError::harness_error)?;
     console.print(&format!(
-        "rolling out {} {}\n",
-        info.system,
-        request
-            .from
-            .join(" ")
-            .replace("--", "")
-            .replacen('=', " ", 1)
+        "rolling out {} from {}\n",
+        info.system, arguments.from
     ));
     if !old.has_manifest {
         console.print("the old version has no manifest of its own, so it uses the current one\n");

@@ -53,7 +53,7 @@ pub struct Outcome {
     pub(super) exception: Option<Exception>,
     pub(super) doubt: Option<Doubt>,
     /// See [`Observation::keys`].
-    pub(super) keys: Vec<String>,
+    pub(super) keys: IndexSet<String>,
 }
 
 impl Outcome {
@@ -476,7 +476,7 @@ impl<'a> Judge<'a> {
             problems: Vec::new(),
             exception: None,
             doubt,
-            keys: run.keys.clone(),
+            keys: run.keys.iter().cloned().collect(),
         }
     }
 

@@ -234,7 +234,13 @@ impl Normal<'_> {
 /// Adds the `deviations` of a state to the `problems` of its work. An error hides the warnings.
 pub(super) fn combine(mut problems: Vec<Problem>, mut deviations: Vec<Deviation>) -> Vec<Problem> {
     // A library keeps a failed job in keys of its own.
-    if problems.iter().any(|problem| problem.symptom.is_error()) {
+    let lacks_effect = deviations
+        .iter()
+        .any(|one| one.kind == DeviationKind::Missing);
+    if problems
+        .iter()
+        .any(|problem| problem.symptom.is_error() || lacks_effect)
+    {
         deviations.retain(|one| one.store != StoreKind::Keys || one.kind != DeviationKind::Extra);
     }
     problems.extend(deviations.into_iter().map(|deviation| Problem {

@@ -402,7 +402,11 @@ impl<'a> Report<'a> {
                 .exception
                 .as_ref()
                 .and_then(|exception| exception.job.clone());
-            job.unwrap_or_else(|| self.label(test.job))
+            let only = || match &test.job.jobs[..] {
+                [only] => only.clone(),
+                _ => test.job.kind.clone(),
+            };
+            job.unwrap_or_else(only)
         };
         let jobs: IndexSet<String> = tests.iter().map(name).collect();
         let addresses = tests.iter().flat_map(|test| &test.outcome.problems);
@@ -463,7 +467,10 @@ impl<'a> Report<'a> {
         if outcome.keys.len() > 1 {
             facts.push(Fact::new(
                 "keys",
-                format!("`{}`", outcome.keys.join("`, then `")),
+                format!(
+                    "`{}`",
+                    Vec::from_iter(outcome.keys.clone()).join("`, then `")
+                ),
             ));
         }
         facts.extend(
@@ -625,7 +632,8 @@ fn advice(outcome: &Outcome) -> Option<String> {
         (Direction::NewSchema | Direction::Rollback, _) if sender == Version::Old => "first release code that works with both schemas, and names the columns that it reads; give a new column a default in the database, and drop or rename one only in the next release".to_owned(),
         (Direction::OldMessage, Symptom::Stranded) => format!("keep consuming `{address}` in this release, and stop in the next one, when it is empty"),
         (_, Symptom::Stranded) => format!("first release workers that consume `{address}`, and send to it in the next release"),
-        _ if matches!(outcome.run.cut, Cut::LostReply(_)) => "let a retry repeat the request exactly, with the same idempotency key: put the new key into the job when it is enqueued, and use the old one for a job without it".to_owned(),
+        _ if outcome.keys.len() == 1 => "let a retry repeat the request exactly, because it has the same idempotency key: put the new content into the job when it is enqueued, and send the old one for a job without it".to_owned(),
+        _ if outcome.keys.len() > 1 => "let a retry keep its idempotency key: put the new key into the job when it is enqueued, and use the old one for a job without it".to_owned(),
         (_, Symptom::State(DeviationKind::Wrong)) => "keep the meaning of each field: first release workers that read a new field and fall back to the old one, and drop the old field in the next release".to_owned(),
         (Direction::OldMessage, _) => "let this release still handle the old name, arguments and rows of the job, and remove that in the next one, when no such job is left".to_owned(),
         _ => {
