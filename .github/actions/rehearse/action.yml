@@ -5,6 +5,11 @@ inputs:
   args:
     description: Arguments for `rehearse`, written as in a shell.
     default: run
+  from:
+    description: >-
+      The revision that is deployed now, such as the base of the pull request. The action fetches it if the
+      clone lacks it, and passes it as `--from`.
+    default: ""
   wheel:
     description: >-
       Path or URL of the wheel to install. A path can contain `*`. Without a wheel, the action uses
@@ -51,7 +56,8 @@ runs:
       shell: bash
       env:
         ARGS: ${{ inputs.args }}
-      run: '"$GITHUB_ACTION_PATH/run" "$ARGS"'
+        FROM: ${{ inputs.from }}
+      run: '"$GITHUB_ACTION_PATH/run" "$ARGS" "$FROM"'
     - name: Save the results
       if: always() && steps.run.outputs.reports != ''
       uses: actions/cache/save@v4
