@@ -1,0 +1,6 @@
+def encode(order):
+    return {"order": order}
+
+
+def decode(body):
+    return body["order"]

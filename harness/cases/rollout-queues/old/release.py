@@ -1,0 +1,6 @@
+def encode(order):
+    return {"id": order}
+
+
+def decode(body):
+    return body["id"]
