@@ -389,9 +389,12 @@ fn complete(new: &Manifest, old: &Path, missing: Missing) -> Result<(), CommandE
         if target.symlink_metadata().is_ok() || is_link && !parent.is_dir() {
             continue;
         }
-        let added = fs::create_dir_all(parent).and_then(|()| match is_link {
-            true => std::os::unix::fs::symlink(root.join(path), &target),
-            false => fs::copy(root.join(path), &target).map(drop),
+        let added = fs::create_dir_all(parent).and_then(|()| {
+            if is_link {
+                std::os::unix::fs::symlink(root.join(path), &target)
+            } else {
+                fs::copy(root.join(path), &target).map(drop)
+            }
         });
         added.map_err(|error| failed(format!("{}: {error}", target.display())))?;
     }

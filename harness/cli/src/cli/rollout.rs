@@ -1,5 +1,6 @@
 //! `rehearse rollout`: tests whether a release can be deployed while jobs are in flight.
 
+use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
@@ -140,7 +141,7 @@ pub(super) fn rollout(
     let ran = with_environment(&suite, &info, console, |environment, console| {
         let mut printer = ProgressPrinter::new(console);
         driver::run(environment, setup, &interrupt, &mut |progress| {
-            printer.print(&progress)
+            printer.print(&progress);
         })
         .map_err(|error| to_command_error(&error))
     });
@@ -378,9 +379,9 @@ impl Conclusion<'_> {
         let result = &results.result;
         let mut text = format!("\n{}\n\n{}", checked.answer(), checked.table());
         for finding in &result.findings {
-            text += &format!("\n{}\n{}", finding.heading(), finding.body());
+            let _ = write!(text, "\n{}\n{}", finding.heading(), finding.body());
         }
-        text += &format!("\n{}", align(&checked.facts()));
+        let _ = write!(text, "\n{}", align(&checked.facts()));
         let runs = self
             .recording
             .subjects
@@ -388,7 +389,12 @@ impl Conclusion<'_> {
             .map(|subject| subject.runs.len())
             .sum::<usize>();
         if options.is_some() {
-            text += &format!("{} in {}\n", plural(runs, "run"), describe(self.duration));
+            let _ = writeln!(
+                text,
+                "{} in {}",
+                plural(runs, "run"),
+                describe(self.duration)
+            );
             write_file(&self.info.directory.join("report.txt"), &printable(&text))
                 .map_err(CommandError::harness_error)?;
         }

@@ -237,7 +237,7 @@ pub struct StoredWork {
     pub count: usize,
     /// The time until the first job is due, if the jobs are scheduled. Negative if it is overdue.
     pub due_in_seconds: Option<i64>,
-    /// Whether they only look like jobs, because no worker has had them yet.
+    /// Whether they only look like jobs, and are no copies of delivered ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_presumed: bool,
 }

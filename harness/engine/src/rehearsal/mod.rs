@@ -66,12 +66,10 @@ use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{
     CallId, DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName,
 };
-use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_core::state::Store;
 use rehearsal_manifest::sample::{self, Sample};
 use rehearsal_manifest::{Manifest, Version};
 
-use rehearsal_proxy::http::HttpRequest;
 use rehearsal_proxy::intercept::{Interceptor as _, ProxyEvent};
 
 use self::bypass::BypassAudit;
@@ -1358,29 +1356,6 @@ impl Rehearsal {
             .map(|name| name.to_ascii_lowercase())
             .chain([DEFAULT_KEY_HEADER.to_owned()])
             .collect()
-    }
-
-    /// Returns the idempotency key of each request like `call` that comes after the history entry `since`.
-    /// Requires [`Plan::keep_payloads`].
-    pub fn idempotency_keys(&self, call: &NormalizedCall, since: u64) -> Vec<String> {
-        let service = &call.dependency;
-        let names = self.key_headers(service);
-        let requests = self.observer.requests(service).into_iter().flatten();
-        let keys = requests
-            .filter(|sent| sent.entry > since)
-            .filter_map(|sent| {
-                let request = sent.call.request.get::<HttpRequest>()?;
-                let signature = Signature::Request {
-                    method: request.method.clone(),
-                    path: self.manifest.normalize_path(service, &request.path),
-                };
-                let (_, key) = request
-                    .headers
-                    .iter()
-                    .find(|(name, _)| names.contains(name))?;
-                (signature == call.signature).then(|| key.clone())
-            });
-        keys.collect()
     }
 
     /// Returns the body that `message` had when it was first delivered.

@@ -8,11 +8,13 @@ use futures::future::try_join_all;
 use rehearsal_checker::history::{Conclusion, Event};
 use rehearsal_core::evidence::Reason;
 use rehearsal_core::ids::{Incarnation, RoleName};
+use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times};
 use rehearsal_engine::rehearsal::{
     DeliveryOrder, Passed, Plan, Rehearsal, RehearsalError, Stride, Submission,
 };
 use rehearsal_manifest::{OPERATOR, Version};
+use rehearsal_proxy::http::HttpRequest;
 use rehearsal_verdict::model::health::{StackTrace, workers};
 use rehearsal_verdict::model::point::Load;
 use rehearsal_verdict::model::routine::Routine;
@@ -402,7 +404,9 @@ impl<'a> Player<'a> {
         };
         let roles: Vec<RoleName> = self.versions.keys().cloned().collect();
         self.stop(&roles, release).await?;
-        fault.into_iter().for_each(|fault| rehearsal.disarm(fault));
+        if let Some(fault) = fault {
+            rehearsal.disarm(fault);
+        }
         Ok(())
     }
 
@@ -443,13 +447,25 @@ impl<'a> Player<'a> {
             return Ok(());
         }
         let rest = overlap.saturating_sub(self.deployment.now() - began);
-        if rest.is_zero() || !self.has_pending().await? {
+        if rest.is_zero() {
             return Ok(());
         }
-        self.observation.lacks_clock = self.deployment.waits_in_real_time();
+        let mut passed = None;
         // Long steps would give a job fewer attempts than it gets in production.
-        self.skip_while_pending(rest, Stride::Careful, || false)
-            .await
+        if let Some(mut wait) = self
+            .deployment
+            .begin_skip(rest, self.pace(), Stride::Careful)
+        {
+            // A retry can wait where no queue shows it, so all of the time must pass.
+            while *passed.insert(wait.next().await) == Passed::Activity {}
+        }
+        let may_have_work = self.has_pending().await? || !self.deployment.exceptions().is_empty();
+        self.observation.lacks_clock = may_have_work && passed != Some(Passed::End);
+        if may_have_work && passed.is_none() {
+            self.skip_while_pending(rest, Stride::Careful, || false)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Skips up to `length`, until no work is pending or `is_hopeless`. Without a clock, waits as long as the
@@ -575,10 +591,32 @@ impl<'a> Player<'a> {
         });
         observation.calls = work.take(MAX_CALLS).collect();
         if let Cut::LostReply(Call { call, .. }) = &self.job.run.cut {
-            observation.keys = rehearsal.idempotency_keys(call, submitted.entry);
+            observation.keys = idempotency_keys(rehearsal, call, submitted.entry);
         }
         observation
     }
+}
+
+/// Returns the idempotency key of each request like `call` that comes after the history entry `since`.
+fn idempotency_keys(rehearsal: &Rehearsal, call: &NormalizedCall, since: u64) -> Vec<String> {
+    let service = &call.dependency;
+    let names = rehearsal.key_headers(service);
+    let requests = rehearsal.observer().requests(service).into_iter().flatten();
+    let keys = requests
+        .filter(|sent| sent.entry > since)
+        .filter_map(|sent| {
+            let request = sent.call.request.get::<HttpRequest>()?;
+            let signature = Signature::Request {
+                method: request.method.clone(),
+                path: rehearsal.manifest().normalize_path(service, &request.path),
+            };
+            let (_, key) = request
+                .headers
+                .iter()
+                .find(|(name, _)| names.contains(name))?;
+            (signature == call.signature).then(|| key.clone())
+        });
+    keys.collect()
 }
 
 /// Returns how long to wait for the delayed job behind `reason`. `unknown` applies if its queue does not say.

@@ -325,15 +325,14 @@ fn is_wrong(value: Option<&Value>, patterns: &[Option<&Pattern>], period: &Perio
         };
         return matches!(exact[..], [old, new] if ratio(old, new).is_some_and(is_unit));
     }
-    let describe =
-        |pattern: &Option<&Pattern>| pattern.map_or("null".to_owned(), Pattern::describe);
-    let is_agreed = matches!(patterns, [old, new] if describe(old) == describe(new));
+    let describe = |pattern: Option<&Pattern>| pattern.map_or("null".to_owned(), Pattern::describe);
+    let is_agreed = matches!(patterns, [old, new] if describe(*old) == describe(*new));
     let is_far =
-        |other: &Option<&Value>| ratio(value, *other).is_some_and(|ratio| ratio >= MIN_WRONG_RATIO);
+        |other: Option<&Value>| ratio(value, other).is_some_and(|ratio| ratio >= MIN_WRONG_RATIO);
     let Some(value) = value.filter(|value| !value.is_null()) else {
         return true;
     };
-    is_agreed || exact.iter().all(is_far) || lacks_shared_word(value, patterns)
+    is_agreed || exact.iter().copied().all(is_far) || lacks_shared_word(value, patterns)
 }
 
 /// Returns how many times one positive number is as large as another.
@@ -480,7 +479,7 @@ mod tests {
             ])
         });
         let store = Store::new(StoreKind::Requests, "partner".to_owned(), records.collect());
-        State::new(vec![store], SystemTime::now(), SystemTime::now())
+        State::new(vec![store], SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH)
     }
 
     #[expect(

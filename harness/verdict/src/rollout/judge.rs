@@ -14,7 +14,7 @@ use super::problem::{Exception, Normal, Problem, Symptom, combine};
 use super::recording::{Failure, Form, Observation, Recording, Subject};
 use super::run::{Call, Cut, Direction, Order, Prologue, Run, Script};
 use crate::behavior::baseline::uncompared;
-use crate::compare::{FileBookkeeping, Filter, References, State};
+use crate::compare::{DeviationKind, FileBookkeeping, Filter, References, State};
 use crate::model::health::workers;
 use crate::recording::control::FirstControls;
 
@@ -37,6 +37,9 @@ pub(super) enum Doubt {
     TestMessage,
     /// The old version has written this file in its own directory, where the new one cannot find it.
     OldFile(String),
+    /// A new worker has repeated a request with its old key, and then failed. A stub refuses that if the content
+    /// has changed, but a real service may not.
+    ReusedKey,
     /// The harness has failed.
     Harness,
 }
@@ -59,6 +62,22 @@ pub struct Outcome {
 impl Outcome {
     pub(super) fn direction(&self) -> Direction {
         self.run.script.direction()
+    }
+
+    fn has_reused_key(&self, run: &Observation) -> bool {
+        let Cut::LostReply(lost) = &self.run.cut else {
+            return false;
+        };
+        let mut calls = run.calls.iter();
+        let is_repeated =
+            calls.any(|(version, one)| *version == New && *one.call.normalized == lost.call);
+        let mut symptoms = self.problems.iter().map(|problem| problem.symptom);
+        let has_duplicate = symptoms.any(|symptom| symptom == Symptom::State(DeviationKind::Extra));
+        let is_refused = self
+            .exception
+            .as_ref()
+            .is_some_and(|exception| exception.error.contains("422"));
+        is_repeated && is_refused && self.keys.len() == 1 && !has_duplicate
     }
 
     pub(super) fn has_error(&self) -> bool {
@@ -255,9 +274,13 @@ impl<'a> Judge<'a> {
                 }
                 (Some(Failure::Harness(_)), _) => {}
                 (Some(Failure::Migration(_)), _) => {
-                    return Ok(self.fail_upgrade(version, reference));
+                    self.fail_upgrade(version, reference);
+                    return Ok(());
                 }
-                (_, New) if must_work => return Ok(self.fail_upgrade(version, reference)),
+                (_, New) if must_work => {
+                    self.fail_upgrade(version, reference);
+                    return Ok(());
+                }
                 (_, Old) if must_work => {
                     let kind = kind.clone();
                     return Err(RolloutError::OldVersionFails { kind, reason });
@@ -319,6 +342,7 @@ impl<'a> Judge<'a> {
                 self.judge_with_cuts(Script::OldRestarted, &[]);
             }
             self.judged.outcomes.extend(connected);
+            self.judge_old_server();
         }
         if let Some(new) = new {
             let cuts = self.handovers(new);
@@ -329,6 +353,28 @@ impl<'a> Judge<'a> {
         let has_rows = self.prologue != Prologue::LateRows;
         if new.is_some() && self.migrates && has_rows && self.order == Order::Unordered {
             self.judge_with_cuts(Script::OldSchema, &[]);
+        }
+    }
+
+    /// Judges [`Script::OldServer`] for what neither the old message nor the new schema shows by itself.
+    fn judge_old_server(&mut self) {
+        // A message that has no producer is the same before and after the migration.
+        if self.is_message() {
+            return;
+        }
+        let Some(mut outcome) = self.judge_run(Script::OldServer, &Cut::None) else {
+            return;
+        };
+        let known = self
+            .judged
+            .outcomes
+            .iter()
+            .filter(|known| known.run.cut == Cut::None);
+        let known: Vec<Problem> = known.flat_map(|known| known.problems.clone()).collect();
+        let is_fine = outcome.problems.is_empty();
+        outcome.problems.retain(|problem| !problem.is_among(&known));
+        if is_fine || !outcome.problems.is_empty() {
+            self.judged.outcomes.push(outcome);
         }
     }
 
@@ -392,11 +438,15 @@ impl<'a> Judge<'a> {
             self.judged.gaps.retain(|known| *known != gap);
             self.judged.gaps.push(gap);
         }
-        Some(Outcome {
+        let mut outcome = Outcome {
             problems,
             exception,
             ..self.outcome(script, cut, run)
-        })
+        };
+        if outcome.doubt.is_none() && outcome.has_reused_key(run) {
+            outcome.doubt = Some(Doubt::ReusedKey);
+        }
+        Some(outcome)
     }
 
     /// Returns the reference that would have the same steps as a run, because its message has no version.
@@ -444,7 +494,7 @@ impl<'a> Judge<'a> {
         let direction = script.direction();
         let crosses = matches!(
             script,
-            Script::OldMessage | Script::NewMessage | Script::Rollback
+            Script::OldMessage | Script::OldServer | Script::NewMessage | Script::Rollback
         );
         let old_file = || {
             let filter = self.filter()?;
@@ -466,6 +516,7 @@ impl<'a> Judge<'a> {
             history: run.history.clone(),
             duration: run.duration,
             exposure: match direction {
+                _ if script == Script::OldServer => Some(Order::WorkersFirst),
                 Direction::Upgrade | Direction::OldMessage => Some(Order::Stop),
                 Direction::NewSchema => Some(Order::WorkersFirst),
                 Direction::NewMessage if is_between_workers => Some(Order::WorkersFirst),

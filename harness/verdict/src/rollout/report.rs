@@ -13,7 +13,7 @@ use rehearsal_run::{Exit, command_line};
 use serde::Deserialize;
 
 use super::judge::{Doubt, Judged, Outcome};
-use super::problem::Symptom;
+use super::problem::{Exception, Symptom};
 use super::recording::Request;
 use super::run::{Cut, Direction, Order, Script};
 use crate::compare::DeviationKind;
@@ -92,7 +92,7 @@ impl Mark {
         match &outcome.doubt {
             _ if outcome.problems.is_empty() => Self::Passed,
             Some(Doubt::Harness) => Self::Error,
-            Some(Doubt::TestMessage) => Self::Warning,
+            Some(Doubt::TestMessage | Doubt::ReusedKey) => Self::Warning,
             _ if !outcome.has_error() => Self::Warning,
             Some(Doubt::OldFile(_)) => Self::Inconclusive,
             None => Self::Failed,
@@ -494,6 +494,7 @@ impl<'a> Report<'a> {
             .any(|other| other.run.script == Script::OldRestarted && other.problems.is_empty());
         Some(match (&outcome.doubt, outcome.exposure) {
             (Some(Doubt::TestMessage), _) => "a test has enqueued this message itself, so this matters only if the application sends it too".to_owned(),
+            (Some(Doubt::ReusedKey), _) => "the stub refuses other content for an idempotency key that it knows, so this matters only if the real service does too".to_owned(),
             (Some(Doubt::OldFile(file)), _) => format!("the old version has written {file} in its own directory, where the new one cannot find it; point both to `${{scratch}}`"),
             (_, None) if !self.counts(outcome) => "this fails the run only with `--rollback`".to_owned(),
             _ if !self.counts(outcome) => format!("this cannot happen with `--deploy {}`", self.request.order.name()),
@@ -569,7 +570,7 @@ fn entries(test: Test<'_>) -> impl Iterator<Item = AcceptedProblem> {
             .exception
             .as_ref()
             .filter(|_| problem.address.is_empty());
-        let place = error.map_or_else(|| problem.address.clone(), super::problem::Exception::key);
+        let place = error.map_or_else(|| problem.address.clone(), Exception::key);
         AcceptedProblem {
             job: job.kind.clone(),
             run: outcome.direction(),
@@ -608,6 +609,9 @@ fn title(job: &str, outcome: &Outcome) -> String {
     let when = match outcome.direction() {
         Direction::Upgrade => "after the deploy",
         Direction::NewSchema => "when old processes meet the new schema",
+        _ if outcome.run.script == Script::OldServer => {
+            "when an old server submits it after the migration"
+        }
         Direction::OldMessage if is_interrupted => {
             "when a new worker retries the job of an old one"
         }
@@ -623,13 +627,24 @@ fn title(job: &str, outcome: &Outcome) -> String {
 fn advice(outcome: &Outcome) -> Option<String> {
     let problem = &outcome.problems[0];
     let address = &problem.address;
-    let sender = outcome.run.script.submitter();
+    let names_schema = |exception: &Exception| {
+        let error = exception.error.to_lowercase();
+        let is_named = ["column", "relation \"", "no such table"]
+            .iter()
+            .any(|word| error.contains(word));
+        exception.version == Version::Old && is_named
+    };
+    // Without a new message, only the schema is new to the old version.
+    let is_schema = outcome.direction() == Direction::NewSchema
+        || outcome.run.script == Script::OldRestarted
+        || outcome.exception.as_ref().is_some_and(names_schema);
     let text = match (outcome.direction(), problem.symptom) {
         _ if !problem.symptom.is_error() || outcome.doubt == Some(Doubt::Harness) => return None,
         (_, Symptom::FailedMigration) => "make the migration work on existing rows: add a column as nullable or with a default, and fill it before you constrain it".to_owned(),
         (Direction::Upgrade, _) => "make the new version work with the rows that the old one has written; `rehearse explore` shows whether it also fails without them".to_owned(),
         (Direction::OldSchema, _) => "release the migration first, and the code that uses it in the next release".to_owned(),
-        (Direction::NewSchema | Direction::Rollback, _) if sender == Version::Old => "first release code that works with both schemas, and names the columns that it reads; give a new column a default in the database, and drop or rename one only in the next release".to_owned(),
+        _ if outcome.run.script == Script::OldServer => "old processes still write their rows as before: let this release accept both forms, and convert the rows in the next one".to_owned(),
+        _ if is_schema => "first release code that works with both schemas, and names the columns that it reads; give a new column a default in the database, and drop or rename one only in the next release".to_owned(),
         (Direction::OldMessage, Symptom::Stranded) => format!("keep consuming `{address}` in this release, and stop in the next one, when it is empty"),
         (_, Symptom::Stranded) => format!("first release workers that consume `{address}`, and send to it in the next release"),
         _ if outcome.keys.len() == 1 => "let a retry repeat the request exactly, because it has the same idempotency key: put the new content into the job when it is enqueued, and send the old one for a job without it".to_owned(),

@@ -84,6 +84,8 @@ pub enum Script {
     /// The same again, which shows the values that vary.
     SecondReference(Version),
     OldMessage,
+    /// Like `OldMessage`, but it is submitted after the migration, which has then not converted its rows.
+    OldServer,
     NewMessage,
     NewSchema,
     OldSchema,
@@ -180,7 +182,7 @@ impl Script {
     pub(super) fn direction(self) -> Direction {
         match self {
             Self::Reference(_) | Self::SecondReference(_) => Direction::Upgrade,
-            Self::OldMessage => Direction::OldMessage,
+            Self::OldMessage | Self::OldServer => Direction::OldMessage,
             Self::NewMessage => Direction::NewMessage,
             Self::NewSchema => Direction::NewSchema,
             Self::OldSchema => Direction::OldSchema,
@@ -192,7 +194,7 @@ impl Script {
     pub(super) fn submitter(self) -> Version {
         match self {
             Self::Reference(version) | Self::SecondReference(version) => version,
-            Self::OldMessage | Self::NewSchema | Self::OldRestarted => Old,
+            Self::OldMessage | Self::OldServer | Self::NewSchema | Self::OldRestarted => Old,
             Self::NewMessage | Self::OldSchema | Self::Rollback => New,
         }
     }
@@ -229,7 +231,7 @@ impl Run {
             Script::Reference(Old) | Script::SecondReference(Old) => {
                 &[&submit(Some(Old)), &finish(Old), migration]
             }
-            Script::Reference(New) | Script::SecondReference(New) => {
+            Script::Reference(New) | Script::SecondReference(New) | Script::OldServer => {
                 &[migration, &submit(Some(New)), &finish(New)]
             }
             Script::OldMessage => &[&submit(None), migration, &finish(New)],
@@ -241,8 +243,9 @@ impl Run {
             ],
             Script::NewSchema => &[&[Step::Migrate, Step::Submit(Old), overlap], &finish(New)],
             Script::OldSchema => &[&submit(Some(New)), &[overlap, Step::Migrate], &finish(New)],
-            Script::Rollback => &[migration, &submit(Some(Old)), &finish(Old)],
-            Script::OldRestarted => &[migration, &submit(Some(Old)), &finish(Old)],
+            Script::Rollback | Script::OldRestarted => {
+                &[migration, &submit(Some(Old)), &finish(Old)]
+            }
         };
         steps.extend(parts.concat());
         steps
@@ -275,6 +278,7 @@ impl fmt::Display for Run {
         match self.script {
             Script::Reference(version) => write!(f, "the {version} version alone")?,
             Script::SecondReference(version) => write!(f, "the {version} version alone again")?,
+            Script::OldServer => f.write_str("old message after the migration")?,
             Script::OldRestarted => f.write_str("rollback with an old message")?,
             script => script.direction().fmt(f)?,
         }

@@ -10,7 +10,7 @@ use rehearsal_run::Exit;
 
 use super::*;
 use crate::compare::State;
-use crate::for_tests::{manifest, receive};
+use crate::for_tests::{call, manifest, receive};
 use crate::model::health::StackTrace;
 use crate::recording::control::FirstControls;
 
@@ -21,7 +21,7 @@ fn state(mails: usize) -> State {
         "partner".to_owned(),
         (0..mails).map(mail).collect(),
     );
-    State::new(vec![store], SystemTime::now(), SystemTime::now())
+    State::new(vec![store], SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH)
 }
 
 /// The worker of the `version` receives the job, and sends this many `mails`.
@@ -34,9 +34,13 @@ fn sends(version: Version, mails: usize) -> Observation {
 }
 
 fn discards(version: Version) -> Observation {
+    raises(version, "KeyError: 'send'")
+}
+
+fn raises(version: Version, error: &str) -> Observation {
     let output =
-        "Traceback (most recent call last):\n  File \"app.py\", line 1, in run\nKeyError: 'send'\n";
-    let trace = StackTrace::find_all(&"worker".into(), output).remove(0);
+        format!("Traceback (most recent call last):\n  File \"app.py\", line 1, in run\n{error}\n");
+    let trace = StackTrace::find_all(&"worker".into(), &output).remove(0);
     Observation {
         exceptions: vec![(version, trace)],
         ..sends(version, 0)
@@ -53,7 +57,7 @@ fn fails(failure: Failure) -> Observation {
 fn works(script: Script) -> Observation {
     match script {
         Script::Reference(version) | Script::SecondReference(version) => sends(version, 1),
-        Script::OldMessage | Script::OldSchema => sends(New, 1),
+        Script::OldMessage | Script::OldServer | Script::OldSchema => sends(New, 1),
         _ => sends(Old, 1),
     }
 }
@@ -118,6 +122,8 @@ impl Rollout {
             }
             for run in judged.missing {
                 let found = unusual.iter().find(|(script, _)| *script == run.script);
+                // Only a lost reply leaves keys.
+                let found = found.filter(|(_, own)| own.keys.is_empty() || run.cut != Cut::None);
                 let observation = found.map_or_else(|| works(run.script), |(_, own)| own.clone());
                 self.recording.subjects[0].runs.push((run, observation));
             }
@@ -154,8 +160,8 @@ fn action(migrates: bool, unusual: &[(Script, Observation)]) -> Rollout {
 }
 
 #[test]
-fn a_safe_release_needs_six_runs_and_one_more_with_a_migration() {
-    for (migrates, runs) in [(false, 6), (true, 7)] {
+fn a_safe_release_needs_six_runs_and_two_more_with_a_migration() {
+    for (migrates, runs) in [(false, 6), (true, 8)] {
         let rollout = action(migrates, &[]);
         assert_eq!(rollout.report().answer(), "safe to deploy and to roll back");
         assert_eq!(rollout.recording.subjects[0].runs.len(), runs);
@@ -228,7 +234,10 @@ fn a_message_that_only_a_test_enqueues_gets_a_warning() {
         (Form::Message, Exit::Failed),
         (Form::TestMessage, Exit::Passed),
     ] {
-        let rollout = Rollout::new(form, false).play(&[(Script::Reference(New), discards(New))]);
+        let rollout = Rollout::new(form, false).play(&[
+            (Script::Reference(New), discards(New)),
+            (Script::OldMessage, discards(New)),
+        ]);
         assert_eq!(rollout.unwrap().verdicts(), [verdict]);
     }
 }
@@ -336,4 +345,58 @@ fn an_exception_is_reported_once() {
         ],
     );
     assert_eq!(rollout.verdicts(), [Exit::Failed]);
+}
+
+#[test]
+fn new_content_for_an_old_idempotency_key_is_a_warning() {
+    let post = |version| {
+        let mut post = call("POST /mails", 2);
+        post.is_durable = true;
+        vec![(version, receive(1)), (version, post)]
+    };
+    for (error, verdict) in [
+        ("HTTPError: 422", Exit::Passed),
+        ("KeyError: 'id'", Exit::Failed),
+    ] {
+        let reference = Observation {
+            calls: post(Old),
+            ..sends(Old, 1)
+        };
+        let retry = Observation {
+            calls: post(New),
+            keys: vec!["mail-1".to_owned(); 2],
+            ..raises(New, error)
+        };
+        let rollout = action(
+            false,
+            &[
+                (Script::Reference(Old), reference),
+                (Script::OldMessage, retry),
+            ],
+        );
+        assert_eq!(rollout.verdicts(), [verdict]);
+    }
+}
+
+#[test]
+fn an_old_worker_that_misses_a_column_gets_the_advice_for_schemas() {
+    let error = raises(Old, "UndefinedColumn: column \"email\" does not exist");
+    let body = action(true, &[(Script::NewMessage, error)])
+        .report()
+        .findings()[0]
+        .body();
+    assert!(body.contains("works with both schemas"), "{body}");
+}
+
+#[test]
+fn a_row_that_an_old_server_writes_after_the_migration_rules_out_any_overlap() {
+    let rollout = action(true, &[(Script::OldServer, sends(New, 0))]);
+    assert!(
+        rollout
+            .report()
+            .answer()
+            .starts_with("stop the old version")
+    );
+    let both = [Script::OldMessage, Script::OldServer].map(|script| (script, discards(New)));
+    assert_eq!(action(true, &both).report().findings()[0].tests.len(), 1);
 }

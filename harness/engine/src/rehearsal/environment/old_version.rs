@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use rehearsal_containment::Confinement;
+use rehearsal_containment::{Confinement, View};
 use rehearsal_manifest::{Manifest, Version};
 use rehearsal_process::container::Engine;
 
@@ -37,7 +37,7 @@ pub(super) async fn build(
         .map_err(|error| EnvironmentError::OldBuild(Box::new(error)))?;
     // Without these packages, the old version would silently run with those of the new one.
     let view = confinement.as_deref().and_then(Confinement::view);
-    let changes = view.map(|view| view.changes()).transpose();
+    let changes = view.map(View::changes).transpose();
     let changes = changes.map_err(FilesError::Create)?.into_iter().flatten();
     let mut files = changes
         .filter(|change| change.is_whole)

@@ -95,10 +95,15 @@ impl UndeclaredKeys {
         Some(seconds)
     }
 
-    /// Like [`Self::due_in`], for a JSON object in a schedule that no worker has had yet.
+    /// Like [`Self::due_in`], for any other member of a schedule that looks like a job. That is a JSON object, or
+    /// an ID if the name of the key says that it is scheduled.
     pub(crate) fn presumed_due_in(&self, key: &Bytes, member: &[u8], score: f64) -> Option<i64> {
-        let is_new =
-            self.schedules.contains(key) && member.starts_with(b"{") && !self.is_job(member);
+        let looks_like_job = if member.starts_with(b"{") {
+            !self.is_job(member)
+        } else {
+            String::from_utf8_lossy(key).contains("scheduled")
+        };
+        let is_new = self.schedules.contains(key) && looks_like_job;
         seconds_until(score, &self.time).filter(|_| is_new)
     }
 
@@ -161,6 +166,9 @@ mod tests {
         keys.schedules.insert(schedule.clone());
         assert!(keys.presumed_due_in(&schedule, JOB, later) > Some(0));
         assert_eq!(keys.presumed_due_in(&schedule, b"job-id", later), None);
+        let ids = Bytes::from("rq:scheduled:default");
+        keys.schedules.insert(ids.clone());
+        assert!(keys.presumed_due_in(&ids, b"job-id", later) > Some(0));
         keys.record_delivery(JOB.into());
         assert_eq!(keys.presumed_due_in(&schedule, JOB, later), None);
     }
