@@ -16,6 +16,8 @@ pub const PROJECT: &str = ".";
 pub const HOME: &str = "~";
 /// Likewise for `/tmp` and `TMPDIR`.
 pub const TEMPORARY: &str = "/tmp";
+/// The only line of the record of an empty directory.
+pub const EMPTY_DIRECTORY: &str = "(empty directory)";
 /// Likewise for `${scratch}`.
 pub const SCRATCH: &str = "scratch";
 /// The names of the stores of [`StoreKind::Files`].

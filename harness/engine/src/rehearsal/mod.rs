@@ -446,9 +446,14 @@ impl Rehearsal {
         self.processes.started_version(process)
     }
 
-    /// Returns the addresses of the files that were written in the directory of the old version.
-    pub fn files_of_old_version(&self) -> BTreeSet<String> {
-        self.dependencies.files.written_by_old_version()
+    /// Moves the files that were created in the other version's directory to that of `version`. Returns the
+    /// addresses of the changed files that cannot move.
+    ///
+    /// # Errors
+    /// If a file cannot be read or written.
+    pub fn hand_over_files(&self, version: Version) -> Result<BTreeSet<String>, RehearsalError> {
+        let moved = self.dependencies.files.hand_over(version);
+        moved.map_err(RehearsalError::Files)
     }
 
     /// Applies the part of the plan in which two tests on the same processes can differ.

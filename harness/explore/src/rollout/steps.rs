@@ -247,6 +247,7 @@ impl<'a> Player<'a> {
             .filter(|(role, version)| wanted.get(*role) != Some(version));
         let outdated: Vec<RoleName> = outdated.map(|(role, _)| role.clone()).collect();
         self.stop(&outdated, async {}).await?;
+        self.hand_files_to_workers(&wanted)?;
         let mut starting = Vec::new();
         for (role, version) in wanted {
             if self.versions.insert(role.clone(), version).is_some() {
@@ -268,6 +269,20 @@ impl<'a> Player<'a> {
             self.deployment.wait_until_steady().await?;
         }
         Ok(())
+    }
+
+    fn hand_over_files(&mut self, version: Version) -> Result<(), Ended> {
+        let unshared = self.rehearsal().hand_over_files(version)?;
+        self.observation.unshared_files.extend(unshared);
+        Ok(())
+    }
+
+    fn hand_files_to_workers(
+        &mut self,
+        versions: &BTreeMap<RoleName, Version>,
+    ) -> Result<(), Ended> {
+        let version = workers(self.deployment.manifest()).find_map(|role| versions.get(role));
+        version.map_or(Ok(()), |version| self.hand_over_files(*version))
     }
 
     /// Stops `roles` as a deploy does, and runs `meanwhile` once they have got the signal.
@@ -355,6 +370,7 @@ impl<'a> Player<'a> {
             wanted.insert(role.clone(), version);
             self.replace(wanted).await?;
         }
+        self.hand_over_files(version)?;
         rehearsal.withhold_deliveries(true);
         let submission = rehearsal.client().submit(&message(number)).await;
         if let Some(role) = borrowed {
@@ -362,6 +378,7 @@ impl<'a> Player<'a> {
             rehearsal.halt(role).await;
             self.versions.remove(role);
         }
+        self.hand_files_to_workers(&usual)?;
         rehearsal.withhold_deliveries(false);
         self.deployment.disturb();
         if let Submission::Rejected { reason, .. } = submission? {
@@ -579,7 +596,6 @@ impl<'a> Player<'a> {
         let rehearsal = self.rehearsal();
         let mut observation = self.observation;
         observation.failure = failure;
-        observation.old_files = rehearsal.files_of_old_version();
         let Some(submitted) = self.submitted else {
             return observation;
         };

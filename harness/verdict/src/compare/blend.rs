@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rehearsal_core::state::StoreKind;
+use rehearsal_core::state::{EMPTY_DIRECTORY, StoreKind};
 use serde_json::Value;
 
 use super::difference::Difference;
@@ -109,6 +109,8 @@ impl References {
         items.extend(lost.into_iter().map(Item::tombstone));
         items.retain(|item| match item.store.kind {
             StoreKind::Schema => false,
+            // A file that moves to the other version leaves its directory behind.
+            StoreKind::Files if item.leaves.values().any(|value| value == EMPTY_DIRECTORY) => false,
             StoreKind::Queue => self.outputs.contains(&item.store.name),
             _ => !self.filter.is_temporary(item),
         });

@@ -35,8 +35,8 @@ pub enum RolloutError {
 pub(super) enum Doubt {
     /// Only a test is known to enqueue the message.
     TestMessage,
-    /// The old version has written this file in its own directory, where the new one cannot find it.
-    OldFile(String),
+    /// One version has changed this file of its own, which the other one cannot see.
+    UnsharedFile(String),
     /// A new worker has repeated a request with its old key, and then failed. A stub refuses that if the content
     /// has changed, but a real service may not.
     ReusedKey,
@@ -496,9 +496,9 @@ impl<'a> Judge<'a> {
             script,
             Script::OldMessage | Script::OldServer | Script::NewMessage | Script::Rollback
         );
-        let old_file = || {
+        let unshared_file = || {
             let filter = self.filter()?;
-            run.old_files
+            run.unshared_files
                 .iter()
                 .find(|file| filter.compares_file(file))
                 .cloned()
@@ -508,7 +508,9 @@ impl<'a> Judge<'a> {
             _ if crosses && self.subject.form == Form::TestMessage && *cut == Cut::None => {
                 Some(Doubt::TestMessage)
             }
-            _ if crosses && !run.old_files.is_empty() => old_file().map(Doubt::OldFile),
+            _ if crosses && !run.unshared_files.is_empty() => {
+                unshared_file().map(Doubt::UnsharedFile)
+            }
             _ => None,
         };
         Outcome {

@@ -113,8 +113,8 @@ pub struct Observation {
     pub dead: BTreeMap<String, i64>,
     /// The idempotency keys of the request whose reply was lost, and of its repeats.
     pub keys: Vec<String>,
-    /// The addresses of the files that were written in the old version's directory.
-    pub old_files: BTreeSet<String>,
+    /// The addresses of the files that one version has changed, and that the other one cannot see.
+    pub unshared_files: BTreeSet<String>,
     /// Whether the time of the overlap could not be skipped.
     pub lacks_clock: bool,
     pub history: Option<PathBuf>,

@@ -94,7 +94,7 @@ impl Mark {
             Some(Doubt::Harness) => Self::Error,
             Some(Doubt::TestMessage | Doubt::ReusedKey) => Self::Warning,
             _ if !outcome.has_error() => Self::Warning,
-            Some(Doubt::OldFile(_)) => Self::Inconclusive,
+            Some(Doubt::UnsharedFile(_)) => Self::Inconclusive,
             None => Self::Failed,
         }
     }
@@ -495,7 +495,7 @@ impl<'a> Report<'a> {
         Some(match (&outcome.doubt, outcome.exposure) {
             (Some(Doubt::TestMessage), _) => "a test has enqueued this message itself, so this matters only if the application sends it too".to_owned(),
             (Some(Doubt::ReusedKey), _) => "the stub refuses other content for an idempotency key that it knows, so this matters only if the real service does too".to_owned(),
-            (Some(Doubt::OldFile(file)), _) => format!("the old version has written {file} in its own directory, where the new one cannot find it; point both to `${{scratch}}`"),
+            (Some(Doubt::UnsharedFile(file)), _) => format!("one version has changed its own {file}, which the other one cannot see; point both to `${{scratch}}`"),
             (_, None) if !self.counts(outcome) => "this fails the run only with `--rollback`".to_owned(),
             _ if !self.counts(outcome) => format!("this cannot happen with `--deploy {}`", self.request.order.name()),
             _ if outcome.run.script == Script::NewSchema && survives_restart => {

@@ -20,6 +20,7 @@ use std::{fs, io};
 use rehearsal_containment::{Change, Confinement, Layers, Tree, View};
 use rehearsal_core::private_dir::remove_tree;
 use rehearsal_core::state::{PROJECT, SCRATCH, Store, StoreKind, TEMPORARY};
+use rehearsal_manifest::Version;
 use rehearsal_manifest::sample::Content;
 use rehearsal_process::{JAVA_OPTIONS, ProcessSpec, Registry};
 
@@ -161,11 +162,41 @@ impl Files {
             .is_some_and(|paths| paths.contains(path))
     }
 
-    /// Returns the addresses of the files that were written in the old version's own directory.
-    pub(super) fn written_by_old_version(&self) -> BTreeSet<String> {
-        let written = self.confinement.iter().flat_map(|files| files.written());
-        let own = written.filter(|path| self.protection.is_of_old_version(path));
-        own.map(|path| self.roots.describe(&path)).collect()
+    /// Moves the files that were created in the other version's directory to that of `version`, as if the two
+    /// shared a volume. Returns the addresses of the changed files that cannot move, because they are part of
+    /// the other version.
+    pub(super) fn hand_over(&self, version: Version) -> io::Result<BTreeSet<String>> {
+        let mut unshared = BTreeSet::new();
+        let Some((target, start)) = self.roots.project_of(version).zip(self.protection.start()?)
+        else {
+            return Ok(unshared);
+        };
+        for (tree, change) in self.changes()? {
+            for path in records::files_at(&tree, &change) {
+                let Some((PROJECT, name)) = self.roots.find(&path) else {
+                    continue;
+                };
+                let moved = target.join(name);
+                if moved == path
+                    || self.is_from_startup(&path)
+                    || rehearsal_inputs::is_ignored(&path)
+                {
+                    continue;
+                }
+                let place = self
+                    .confinement
+                    .as_ref()
+                    .and_then(|files| files.locate_private(&moved));
+                let Some(place) = place.filter(|_| !start.locate(&path).exists()) else {
+                    unshared.insert(self.roots.describe(&path));
+                    continue;
+                };
+                fs::create_dir_all(place.parent().unwrap_or(&place))?;
+                fs::copy(tree.locate(&path), place)?;
+                fs::remove_file(tree.locate(&path))?;
+            }
+        }
+        Ok(unshared)
     }
 
     /// Returns the writes that have not gone to this rehearsal's own files.

@@ -71,6 +71,16 @@ impl Roots {
         }
     }
 
+    /// Returns the directory of the project's `version`. The old one comes first.
+    pub(super) fn project_of(&self, version: Version) -> Option<&Path> {
+        let mut projects = self.0.iter().filter(|(store, _)| *store == PROJECT);
+        let root = match version {
+            Version::Old => projects.next(),
+            Version::New => projects.next_back(),
+        };
+        root.map(|(_, path)| path.as_path())
+    }
+
     fn get(&self, store: &str) -> Option<&Path> {
         let root = self.0.iter().rfind(|(name, _)| *name == store);
         root.map(|(_, path)| path.as_path())
@@ -161,14 +171,6 @@ impl Protection {
 
     pub(super) fn roots(&self) -> &Roots {
         &self.roots
-    }
-
-    /// Returns whether `path` is in the directory of the old version, which the new one does not see.
-    pub(super) fn is_of_old_version(&self, path: &Path) -> bool {
-        let project = self.roots.get(PROJECT);
-        self.roots.find(path).is_some_and(|(store, rest)| {
-            store == PROJECT && project.is_some_and(|project| project.join(rest) != path)
-        })
     }
 
     /// Creates the confinement for the build of an old version, which may really change only its `checkout`.

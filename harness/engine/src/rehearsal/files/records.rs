@@ -239,7 +239,7 @@ fn lines_of(path: &Path, as_digest: bool, exists_in_both: bool) -> io::Result<Ve
         let target = text(fs::read_link(path)?.as_os_str().as_bytes());
         lines.push(format!("(symbolic link to {target})"));
     } else if kind.is_dir() && !exists_in_both && fs::read_dir(path)?.next().is_none() {
-        lines.push("(empty directory)".to_owned());
+        lines.push(rehearsal_core::state::EMPTY_DIRECTORY.to_owned());
     } else if kind.is_file() {
         // The flags matter if the system has just replaced the file with a link or a FIFO.
         let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
