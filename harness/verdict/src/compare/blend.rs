@@ -481,7 +481,9 @@ mod tests {
             ])
         });
         let store = Store::new(StoreKind::Requests, "partner".to_owned(), records.collect());
-        State::new(vec![store], SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH)
+        // Near the epoch, every small number would look like a time.
+        let now = SystemTime::UNIX_EPOCH + std::time::Duration::from_hours(500_000);
+        State::new(vec![store], now, now)
     }
 
     #[expect(
