@@ -354,11 +354,13 @@ impl<'a> Report<'a> {
             let mark = Mark::of(test.outcome);
             causes.entry((mark, cause)).or_default().push((index, test));
         }
-        // An exception that loses work in one run needs no warning for a run in which it does no harm.
-        let failed = causes
-            .keys()
-            .filter(|(mark, (version, _))| *mark == Mark::Failed && version.is_some());
-        for (_, cause) in failed.cloned().collect::<Vec<_>>() {
+        // An exception that fails the deploy needs no warning for a run in which it does no harm.
+        let failed = causes.iter().filter(|((mark, (version, _)), tests)| {
+            let counts = tests.iter().any(|(_, test)| self.counts(test.outcome));
+            *mark == Mark::Failed && version.is_some() && counts
+        });
+        let failed: Vec<_> = failed.map(|((_, cause), _)| cause.clone()).collect();
+        for cause in failed {
             causes.shift_remove(&(Mark::Warning, cause));
         }
         let causes = causes.into_iter();

@@ -335,8 +335,12 @@ fn an_exception_is_reported_once() {
         state: Some(state(1)),
         ..discards(Old)
     };
-    let rollout = action(false, &[(Script::NewMessage, retried.clone())]);
-    assert_eq!(rollout.verdicts(), [Exit::Passed]);
+    // A rollback does not count by default, so it must not hide the warning.
+    let runs = [
+        (Script::NewMessage, retried.clone()),
+        (Script::Rollback, discards(Old)),
+    ];
+    assert_eq!(action(false, &runs).verdicts(), [Exit::Passed; 2]);
     let rollout = action(
         true,
         &[
