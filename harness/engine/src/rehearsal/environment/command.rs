@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rehearsal_core::duration::describe;
 use rehearsal_core::redact::printable;
+use rehearsal_core::stack_trace::FRAME;
 use rehearsal_manifest::{Command, Manifest};
 use rehearsal_process::{
     Child, Logs, ProcessSpec, Registry, StartError, Variables, override_variable,
@@ -228,17 +229,10 @@ impl Invocation {
 /// only the first frames of a trace are kept.
 pub(in crate::rehearsal) fn excerpt(lines: &[String]) -> String {
     const MAX_FRAMES: usize = 3;
-    let is_frame = |line: &str| {
-        let text = line.trim_start();
-        let is_indented = text.len() < line.len();
-        let is_node_or_java = is_indented && text.starts_with("at ");
-        let is_ruby = text.contains(":in `") || text.contains(":in '");
-        is_node_or_java || is_ruby
-    };
     let mut kept = Vec::new();
     let mut frames = 0;
     for line in lines {
-        frames = if is_frame(line) { frames + 1 } else { 0 };
+        frames = if FRAME.is_match(line) { frames + 1 } else { 0 };
         if frames <= MAX_FRAMES {
             kept.push(line.as_str());
         } else if frames == MAX_FRAMES + 1 {
