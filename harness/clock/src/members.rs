@@ -44,7 +44,7 @@ struct Process {
     is_stopped: bool,
     /// Whether the harness has started it and has yet to see it exit.
     is_root: bool,
-    /// Since when every look has found one of its threads running or waiting for a CPU.
+    /// Since when every look has found it [awake](is_awake).
     running_since: Option<Instant>,
 }
 
@@ -117,13 +117,11 @@ impl Members {
         obstacle.map_or(Ok(true), Err)
     }
 
-    /// Returns for how long one process has been running at every call of this function.
+    /// Returns for how long one process has been [awake](is_awake) at every call of this function.
     pub(crate) fn longest_run(&mut self, now: Instant) -> Duration {
         let runs = self.processes.iter_mut().filter_map(|(id, process)| {
-            let threads = process.has_run.then(|| open_threads(*id));
-            let mut stats = threads.iter().flatten().filter_map(Thread::stat);
             let since = process.running_since.unwrap_or(now);
-            process.running_since = stats.any(|stat| stat.state == 'R').then_some(since);
+            process.running_since = (process.has_run && is_awake(*id)).then_some(since);
             Some(now - process.running_since?)
         });
         runs.max().unwrap_or_default()
@@ -322,13 +320,19 @@ impl Process {
     }
 }
 
-/// Returns whether a thread of `process` or of a descendant is running, or waits for a CPU or a disk.
+/// Returns whether a thread of `process` or of a descendant is running, or waits for a CPU, a disk or the
+/// seccomp supervisor. A job that loads its modules spends most of its time in the last.
 pub fn is_awake(process: i32) -> bool {
     open_threads(process).iter().any(|thread| {
-        let is_running = thread
-            .stat()
-            .is_some_and(|stat| matches!(stat.state, 'R' | 'D'));
-        is_running || thread.children().into_iter().any(is_awake)
+        let is_running = || {
+            let stat = thread.stat();
+            stat.is_some_and(|stat| matches!(stat.state, 'R' | 'D'))
+        };
+        // The supervisor may answer between the first two reads.
+        is_running()
+            || thread.is_supervised()
+            || is_running()
+            || thread.children().into_iter().any(is_awake)
     })
 }
 
