@@ -184,10 +184,17 @@ impl Client {
             return Ok(());
         };
         let run = || async {
-            let result = self
-                .commands
-                .run(command, Vec::new(), self.default_timeout())
-                .await?;
+            // Such a command usually loads the whole application before it does anything.
+            let processes = self.own_manifest().processes.values();
+            let start = processes.map(|process| process.ready_within).max();
+            let timeout = self.default_timeout() + start.unwrap_or_default();
+            let result = self.commands.run(command, Vec::new(), timeout).await?;
+            let ending = if result.is_timed_out {
+                let timeout = rehearsal_core::duration::describe(timeout);
+                format!("did not finish within {timeout}; increase `limits.step`")
+            } else {
+                result.outcome.to_string()
+            };
             let output = String::from_utf8_lossy(&result.output);
             match (result.outcome.is_success(), self.login().is_some()) {
                 (true, true) => return Ok(login_headers(&output)),
@@ -196,20 +203,12 @@ impl Client {
                 (false, true) => {
                     let lines: Vec<_> = result.stderr.trim().lines().collect();
                     let error = lines[lines.len().saturating_sub(MAX_LOGIN_LINES)..].join("\n");
-                    return Err(RehearsalError::Login(format!(
-                        "{}\n{error}",
-                        result.outcome
-                    )));
+                    return Err(RehearsalError::Login(format!("{ending}\n{error}")));
                 }
                 (false, false) => {}
             }
             Err(RehearsalError::Setup {
-                reason: format!(
-                    "`{}` {}\n{}",
-                    result.command,
-                    result.outcome,
-                    result.stderr.trim()
-                ),
+                reason: format!("`{}` {ending}\n{}", result.command, result.stderr.trim()),
             })
         };
         self.setup.get_or_try_init(run).await.map(|_| ())

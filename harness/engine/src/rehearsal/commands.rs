@@ -10,7 +10,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_core::driver::ContainerSettings;
@@ -38,6 +38,8 @@ pub struct OperatorOutput {
     pub output: Vec<u8>,
     /// Standard error.
     pub stderr: String,
+    /// Whether the harness has killed it, because its time was up.
+    pub is_timed_out: bool,
 }
 
 /// The occasion for a command.
@@ -166,6 +168,7 @@ impl Commands {
         };
         let settings =
             Some(settings).filter(|_| purpose == Purpose::Operating || command.image.is_some());
+        let deadline = Instant::now() + timeout;
         let (outcome, code) = self
             .run_once(&incarnation, settings, spec, wiring, timeout)
             .await?;
@@ -182,6 +185,7 @@ impl Commands {
             outcome,
             output,
             stderr,
+            is_timed_out: code.is_none() && Instant::now() >= deadline,
         })
     }
 
