@@ -1,7 +1,7 @@
 //! A *sample* is a queue message or a request, saved with the rows and files that it needs.
 //! `docs/reference/samples.md` specifies the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
@@ -38,6 +38,9 @@ pub struct Sample {
     pub tables: Tables,
     /// The content of each file, by its address, such as `./media/a.jpg`.
     pub files: BTreeMap<PathBuf, Content>,
+    /// The addresses of the directories that must exist although they have no file.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub directories: BTreeSet<PathBuf>,
 }
 
 /// The code that has enqueued a message.
@@ -166,9 +169,10 @@ impl Sample {
             !is_file_address(&path.to_string_lossy())
                 || path.components().any(|part| part == Component::ParentDir)
         };
-        match sample.files.keys().find(is_invalid) {
+        let mut paths = sample.files.keys().chain(&sample.directories);
+        match paths.find(is_invalid) {
             Some(path) => Err(format!(
-                "the file `{}` must start with `./`, `~/`, `/tmp/` or `scratch/`, and have no `..`",
+                "the path `{}` must start with `./`, `~/`, `/tmp/` or `scratch/`, and have no `..`",
                 path.display()
             )),
             None => Ok(sample),
@@ -246,6 +250,9 @@ mod tests {
         assert!(!is_valid("@example.org/", "./media/a"));
         assert!(!is_valid("/orders", "./media/../../a"));
         assert!(!is_valid("/orders", "/etc/a"));
+        let message = json!({ "queue": "a/b", "body": "" });
+        let outside = json!({ "version": 1, "message": message, "directories": ["./../a"] });
+        assert!(Sample::parse(&outside.to_string()).is_err());
     }
 
     #[test]

@@ -268,8 +268,8 @@ impl Dependencies {
     pub(super) async fn load(&self, sample: &SubmitSample) -> Result<(), LoadError> {
         let content =
             Sample::read(&sample.path).map_err(|error| LoadError::Failed(error.to_string()))?;
-        if !content.files.is_empty() {
-            let loaded = self.files.load(&content.files).await;
+        if !(content.files.is_empty() && content.directories.is_empty()) {
+            let loaded = self.files.load(&content).await;
             loaded
                 .map_err(|error| LoadError::Failed(format!("cannot write its files: {error}")))?;
         }

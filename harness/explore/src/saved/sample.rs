@@ -55,6 +55,9 @@ pub(super) fn fingerprint(sample: &Sample) -> String {
         text += &masks.apply(&path.to_string_lossy());
         text += &short_digest(bytes);
     }
+    for path in &sample.directories {
+        text += &masks.apply(&path.to_string_lossy());
+    }
     short_digest(text)
 }
 

@@ -47,7 +47,7 @@ class Test:
 
     def state(self):
         # `time.time` is looked up now, because a test may have frozen it.
-        return {"time": int(time.time()), "tables": databases.read(), "files": files.read()}
+        return {"time": int(time.time()), "tables": databases.read(), **files.read()}
 
 
 def on_job(name, encode, is_enqueued):

@@ -62,11 +62,11 @@ def list_created():
     paths = set(shared)
     for path in list(own):
         paths.add(path)
-        paths.update(os.path.join(directory, name) for directory, _, names in os.walk(path) for name in names)
+        paths.update(os.path.join(directory, name) for directory, inner, names in os.walk(path) for name in inner + names)
     for path in sorted(paths):
         parts = path.split(os.sep)
         is_cache = "__pycache__" in parts or any(part.startswith(".") and part.endswith("cache") for part in parts)
-        if os.path.isfile(path) and not os.path.islink(path) and not is_cache and not path.startswith(SETTINGS["directory"]):
+        if os.path.exists(path) and not os.path.islink(path) and not is_cache and not path.startswith(SETTINGS["directory"]):
             yield path
 
 
@@ -96,16 +96,24 @@ def moved_directories():
 
 
 def read():
-    """Returns the content of each file by its addresses. A job may find it through a setting, or by its whole path."""
+    """Returns the `files` and the empty `directories` of a sample. A job may find each through a setting, or by its whole path."""
     moved = list(moved_directories())
     files = {}
+    directories = set()
     room = MAX_SIZE
     for path in list_created():
-        addresses = [f"{usual}{path[len(now):]}" for now, all in moved if path.startswith(f"{now}/") for usual in all if usual]
-        addresses += filter(None, [address_of(path)])
-        if addresses and os.path.getsize(path) <= room and len(files) < MAX_FILES:
+        addresses = [f"{usual}{path[len(now):]}" for now, all in moved if f"{path}/".startswith(f"{now}/") for usual in all if usual]
+        address = address_of(path)
+        # Most tests have an empty temporary directory with a random name, which would make each sample look new.
+        if address and not (os.path.isdir(path) and address.startswith("/tmp/")):
+            addresses.append(address)
+        if os.path.isdir(path):
+            is_needed = len(directories) < MAX_FILES and not os.listdir(path)
+            # The roots exist anyway.
+            directories.update(address for address in addresses if is_needed and address.strip("/").count("/"))
+        elif addresses and os.path.isfile(path) and os.path.getsize(path) <= room and len(files) < MAX_FILES:
             with open_file(path, "rb") as file:
                 content = file.read()
             room -= len(content)
             files.update(dict.fromkeys(addresses, content))
-    return files
+    return {"files": files, "directories": sorted(directories)}

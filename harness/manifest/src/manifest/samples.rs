@@ -23,6 +23,7 @@ pub(super) fn read(manifest: &Manifest, path: PathBuf) -> Result<SubmitSample, S
     let mut head = Sample::read(&path)?;
     head.tables.clear();
     head.files.clear();
+    head.directories.clear();
     check(manifest, path, head)
 }
 

@@ -21,7 +21,7 @@ use rehearsal_containment::{Change, Confinement, Layers, Tree, View};
 use rehearsal_core::private_dir::remove_tree;
 use rehearsal_core::state::{PROJECT, SCRATCH, Store, StoreKind, TEMPORARY};
 use rehearsal_manifest::Version;
-use rehearsal_manifest::sample::Content;
+use rehearsal_manifest::sample::{Content, Sample};
 use rehearsal_process::{JAVA_OPTIONS, ProcessSpec, Registry};
 
 pub use self::protection::FilesError;
@@ -219,9 +219,13 @@ impl Files {
     }
 
     /// Writes the files of a sample. [`Self::read`] then reports only the changes to them.
-    pub(super) async fn load(&self, files: &BTreeMap<PathBuf, Content>) -> io::Result<()> {
+    pub(super) async fn load(&self, sample: &Sample) -> io::Result<()> {
+        let addresses = sample.directories.iter();
+        for directory in addresses.filter_map(|address| self.locate(address)) {
+            fs::create_dir_all(directory)?;
+        }
         let mut unloaded = BTreeSet::new();
-        for (address, content) in files {
+        for (address, content) in &sample.files {
             let Some(file) = self.locate(address) else {
                 unloaded.extend(address.parent().map(|parent| parent.display().to_string()));
                 continue;
