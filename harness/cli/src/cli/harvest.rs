@@ -20,7 +20,7 @@ use rehearsal_harvest::{
 use rehearsal_init::record::Recording;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::Producer;
-use rehearsal_manifest::sample::is_sample;
+use rehearsal_manifest::sample::{action_of, is_sample};
 use rehearsal_run::scheduler::block_on;
 use rehearsal_run::{Exit, Interrupt};
 use rehearsal_verdict::Request;
@@ -255,6 +255,7 @@ fn replay_all(
         if names.is_empty() {
             break;
         }
+        take_turns(&mut names);
         // Each round starts its own servers, so it needs its own run ID.
         let run = Arc::new(RunInfo {
             id: new_run_id(),
@@ -302,6 +303,18 @@ fn replay_all(
     }
     let candidates = replays.into_values().map(|(candidate, _)| candidate);
     Ok((candidates.collect(), registered))
+}
+
+/// Puts the first sample of each job before any second one, so that an interrupted replay has tried most jobs.
+fn take_turns(names: &mut Vec<String>) {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    let turns = names.drain(..).map(|name| {
+        let count = counts.entry(action_of(&name).to_owned()).or_default();
+        *count += 1;
+        (*count, name)
+    });
+    let turns: BTreeSet<(usize, String)> = turns.collect();
+    names.extend(turns.into_iter().map(|(_, name)| name));
 }
 
 fn replay_round(
@@ -363,4 +376,18 @@ fn replay_round(
     })?
     .ok_or_else(interrupted)?;
     Ok((replays, registered))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_job_has_a_sample_before_any_has_two() {
+        let mut names = ["a#1", "a#2", "a#request1", "b#1", "b#2"]
+            .map(str::to_owned)
+            .into();
+        take_turns(&mut names);
+        assert_eq!(names, ["a#1", "b#1", "a#2", "b#2", "a#request1"]);
+    }
 }
