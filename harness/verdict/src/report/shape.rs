@@ -983,6 +983,25 @@ mod tests {
     }
 
     #[test]
+    fn a_write_of_the_library_is_not_the_second_of_two() {
+        let mut calls = flow("receive, insert b, insert a, ack");
+        let lost = || {
+            then_calls(
+                failed(after(Kill, "insert b"), &[(Missing, "a")]),
+                "receive",
+            )
+        };
+        assert!(diagnose(&calls, lost()).starts_with("two-writes"));
+        calls.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "database".into(),
+            bookkeeping: vec!["a".to_owned()],
+            windows: Vec::new(),
+        });
+        assert!(!diagnose(&calls, lost()).starts_with("two-writes"));
+    }
+
+    #[test]
     fn library_owns_an_error_of_its_own_call_around_a_job() {
         let [start, lock] = ["start", "lock"].map(|action| format!("select courier_{action} (?)"));
         let mut calls = flow(&format!("receive, {start}, insert b, {lock}, insert a"));
