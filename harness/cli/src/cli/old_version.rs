@@ -147,12 +147,16 @@ impl FromArguments {
             .filter(|path| path.is_dir());
         match (commit, directory) {
             (Ok(commit), _) => check_out(application, &new.root, &commit),
+            // The old `build` may write anywhere in that directory.
             (Err(_), Some(directory))
-                if Some(&directory) == new.root.canonicalize().ok().as_ref() =>
+                if new
+                    .root
+                    .canonicalize()
+                    .is_ok_and(|root| root.starts_with(&directory)) =>
             {
                 Err(CommandError::invalid(miette!(
                     help = "pass the version that is deployed now, such as `--from HEAD` or `--from v1.4.0`",
-                    "`--from {from}` is the current version"
+                    "`--from {from}` contains the current version"
                 )))
             }
             (Err(_), Some(directory)) => Ok(in_place(directory)),
