@@ -39,6 +39,8 @@ const MAX_DELAY: Duration = Duration::from_hours(32 * 24);
 const HOPELESS_ATTEMPTS: usize = 3;
 /// Bounds the recording of a job that is retried without a pause.
 const MAX_CALLS: usize = 2000;
+/// The reply of a stub to a known idempotency key with other content.
+const REUSED_KEY_STATUS: &str = "422";
 
 /// One run, with all that it needs on its own thread.
 pub(super) struct Job {
@@ -608,6 +610,12 @@ impl<'a> Player<'a> {
         observation.calls = work.take(MAX_CALLS).collect();
         if let Cut::LostReply(Call { call, .. }) = &self.job.run.cut {
             observation.keys = idempotency_keys(rehearsal, call, submitted.entry);
+            let errors = rehearsal.observer().payloads().errors();
+            observation.is_key_refused = errors.iter().any(|error| {
+                error.entry > submitted.entry
+                    && error.dependency == call.dependency
+                    && error.reply.starts_with(REUSED_KEY_STATUS)
+            });
         }
         observation
     }

@@ -73,11 +73,7 @@ impl Outcome {
             calls.any(|(version, one)| *version == New && *one.call.normalized == lost.call);
         let mut symptoms = self.problems.iter().map(|problem| problem.symptom);
         let has_duplicate = symptoms.any(|symptom| symptom == Symptom::State(DeviationKind::Extra));
-        let is_refused = self
-            .exception
-            .as_ref()
-            .is_some_and(|exception| exception.error.contains("422"));
-        is_repeated && is_refused && self.keys.len() == 1 && !has_duplicate
+        is_repeated && run.is_key_refused && self.keys.len() == 1 && !has_duplicate
     }
 
     pub(super) fn has_error(&self) -> bool {

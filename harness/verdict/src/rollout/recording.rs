@@ -113,6 +113,8 @@ pub struct Observation {
     pub dead: BTreeMap<String, i64>,
     /// The idempotency keys of the request whose reply was lost, and of its repeats.
     pub keys: Vec<String>,
+    /// Whether the service has refused such a repeat, because it knows the key with other content.
+    pub is_key_refused: bool,
     /// The addresses of the files that one version has changed, and that the other one cannot see.
     pub unshared_files: BTreeSet<String>,
     /// Whether the time of the overlap could not be skipped.

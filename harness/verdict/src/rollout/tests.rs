@@ -358,10 +358,7 @@ fn new_content_for_an_old_idempotency_key_is_a_warning() {
         post.is_durable = true;
         vec![(version, receive(1)), (version, post)]
     };
-    for (error, verdict) in [
-        ("HTTPError: 422", Exit::Passed),
-        ("KeyError: 'id'", Exit::Failed),
-    ] {
+    for (is_key_refused, verdict) in [(true, Exit::Passed), (false, Exit::Failed)] {
         let reference = Observation {
             calls: post(Old),
             ..sends(Old, 1)
@@ -369,7 +366,8 @@ fn new_content_for_an_old_idempotency_key_is_a_warning() {
         let retry = Observation {
             calls: post(New),
             keys: vec!["mail-1".to_owned(); 2],
-            ..raises(New, error)
+            is_key_refused,
+            ..raises(New, "MailError: cannot send")
         };
         let rollout = action(
             false,
