@@ -600,9 +600,11 @@ fn title(job: &str, outcome: &Outcome) -> String {
         Symptom::Stranded => format!("`{job}` stays in the queue `{address}`"),
         Symptom::Discarded => format!("`{job}` fails and is discarded"),
         Symptom::Retried => format!("`{job}` fails and is retried"),
-        Symptom::State(DeviationKind::Missing) => format!("`{job}` leaves out `{address}`"),
+        Symptom::State(DeviationKind::Missing) => format!("`{job}` never writes `{address}`"),
         Symptom::State(DeviationKind::Extra) => format!("`{job}` writes `{address}` too often"),
-        Symptom::State(DeviationKind::Wrong) => format!("`{job}` writes a wrong `{address}`"),
+        Symptom::State(DeviationKind::Wrong) => {
+            format!("`{job}` writes a wrong value to `{address}`")
+        }
         Symptom::State(DeviationKind::Blend) => {
             format!("`{job}` mixes both versions in `{address}`")
         }
