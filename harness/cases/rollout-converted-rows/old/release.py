@@ -1,0 +1,3 @@
+MIGRATION = ""
+OPEN = "new"
+SHIPPABLE = ["new"]
