@@ -883,9 +883,10 @@ fn find_by_evidence(
         evidence.returned_row(queue, id) || evidence.mentions_row(queue, id)
     });
     named.or_else(|| {
+        // Solid Queue's dispatcher commits an empty poll while its worker finishes a job.
         let by_owner = possible
             .iter()
-            .position(|(call, _)| Some(&call.caller) == owner);
+            .position(|(call, evidence)| Some(&call.caller) == owner && !evidence.is_empty_poll());
         by_owner.filter(|_| is_no_longer_in_flight)
     })
 }
