@@ -1,0 +1,1 @@
+../../sidekiq/config/routes.rb

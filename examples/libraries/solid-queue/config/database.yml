@@ -1,0 +1,1 @@
+../../sidekiq/config/database.yml

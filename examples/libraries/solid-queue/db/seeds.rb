@@ -1,0 +1,1 @@
+../../sidekiq/db/seeds.rb
