@@ -351,3 +351,15 @@ fn a_concurrent_poll_is_not_the_sender_of_a_new_row() {
     assert_eq!(sender(&[insert], &[nested]), None);
     assert_eq!(sender(&[poll], &[]), None);
 }
+
+#[test]
+fn an_empty_poll_does_not_finish_the_job_of_its_process() {
+    let owner = caller();
+    let calls = ["UPDATE 0", "UPDATE 1"].map(|tag| {
+        let mut evidence = evidence_from("update jobs set state = $1 where state = $2", &[]);
+        evidence.add_tags(&[tag.to_owned()]);
+        evidence
+    });
+    let calls = calls.iter().map(|evidence| (&owner, evidence));
+    assert_eq!(super::watcher::find_by_owner(calls, &owner), Some(1));
+}

@@ -883,12 +883,20 @@ fn find_by_evidence(
         evidence.returned_row(queue, id) || evidence.mentions_row(queue, id)
     });
     named.or_else(|| {
-        // Solid Queue's dispatcher commits an empty poll while its worker finishes a job.
-        let by_owner = possible
-            .iter()
-            .position(|(call, evidence)| Some(&call.caller) == owner && !evidence.is_empty_poll());
-        by_owner.filter(|_| is_no_longer_in_flight)
+        let calls = possible.iter();
+        let calls = calls.map(|(call, evidence)| (&call.caller, *evidence));
+        find_by_owner(calls, owner?).filter(|_| is_no_longer_in_flight)
     })
+}
+
+/// Returns the index of the first call of `owner` that may have changed a row.
+///
+/// Solid Queue's dispatcher commits an empty poll while its worker finishes a job.
+pub(super) fn find_by_owner<'a>(
+    mut calls: impl Iterator<Item = (&'a Caller, &'a Evidence)>,
+    owner: &Caller,
+) -> Option<usize> {
+    calls.position(|(caller, evidence)| caller == owner && !evidence.is_empty_poll())
 }
 
 /// Returns the index of the only transaction that can have inserted a row, if it has `ended`.
