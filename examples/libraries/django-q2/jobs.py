@@ -11,7 +11,7 @@ settings.configure(
     SECRET_KEY="only for this example",
     INSTALLED_APPS=["django_q"],
     DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "HOST": "localhost", "NAME": "shop", "USER": "shop"}},
-    Q_CLUSTER={"orm": "default", "workers": 1, "timeout": 30, "max_attempts": 3},
+    Q_CLUSTER={"orm": "default", "workers": 1, "timeout": 30},
 )
 
 if sys.argv[1] == "serve":

@@ -12,14 +12,14 @@ postgres:
       in_flight: lock > now()
       claim: lock
       expire: update django_q_ormq set lock = now() where id = $1::bigint
-  bookkeeping: [django_q_task.attempt_count]
+  bookkeeping: [django_q_task]
   signs: [django_q_ormq]
   recovery: 60s
 mysql:
   default_queue: jobs
   queues:
     "{queue}": { table: django_q_ormq, waiting: "`lock` <= utc_timestamp(6)", in_flight: "`lock` > utc_timestamp(6)", claim: "`lock`" }
-  bookkeeping: [django_q_task.attempt_count]
+  bookkeeping: [django_q_task]
   signs: [django_q_ormq]
   recovery: 60s
 redis:
