@@ -1492,10 +1492,24 @@ impl ViewState {
         let pushed = || [None, Some(queue.name())].map(|to| IndexKey::Arriving(to, text.clone()));
         let found = found.or_else(|| self.elements.first(pushed()));
         let found = found.or_else(|| self.infer_move(queue, text));
+        let found = found.or_else(|| self.adopt_copy(queue, text));
         found.unwrap_or_else(|| {
             let element = self.new_element(queue, text.clone());
             self.elements.add(element)
         })
+    }
+
+    /// Returns the requeued element of which `text` is a copy, and gives it that text. An `expire` script
+    /// may count the attempt, as Laravel does.
+    fn adopt_copy(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
+        let ready = self.elements.matching(&IndexKey::Ready(queue.name()));
+        let number = ready.iter().copied().find(|number| {
+            let element = &self.elements[*number];
+            element.deliveries > 0 && copies::is_copy(&element.text, text)
+        })?;
+        self.elements
+            .update(number, |element| element.text = text.clone());
+        Some(number)
     }
 
     fn pop(

@@ -423,6 +423,21 @@ fn a_requeued_element_is_delivered_again() {
 }
 
 #[test]
+fn a_requeued_element_may_return_with_another_count() {
+    let queue = RedisQueue {
+        expire: Some(String::new()),
+        ..list("jobs", &["busy"])
+    };
+    let mut fixture = Fixture::new(&[("jobs", queue.clone())]);
+    let [first, second] = [0, 1].map(|count| format!(r#"{{"id":"5fa3be71c09d","tries":{count}}}"#));
+    fixture.run(&worker(1), "RPOPLPUSH jobs busy", text(&first));
+    fixture.view.requeue("jobs-1~1", false).unwrap();
+    let taken = fixture.run(&worker(2), "RPOPLPUSH jobs busy", text(&second));
+    assert_eq!(taken, ["jobs delivered jobs-1~2"]);
+    assert_eq!(fixture.view.waiting(&queue), 0);
+}
+
+#[test]
 fn expiry_on_exit_names_the_key_of_the_dead_worker() {
     let queue = RedisQueue {
         expire: Some(String::new()),
