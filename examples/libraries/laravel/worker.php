@@ -9,5 +9,5 @@ $handler = new class implements Illuminate\Contracts\Debug\ExceptionHandler {
     public function renderForConsole($output, Throwable $error) { throw $error; }
 };
 $worker = new Illuminate\Queue\Worker($queue->getQueueManager(), $app['events'], $handler, fn () => false);
-$options = new Illuminate\Queue\WorkerOptions(maxTries: 3);
+$options = new Illuminate\Queue\WorkerOptions(backoff: 120, maxTries: 4);
 exit($worker->daemon('default', 'default', $options));
