@@ -882,11 +882,14 @@ impl FaultPhase<'_> {
         // A submit command is not among the processes.
         let process = deployment.manifest().processes.get(&hit.incarnation.role);
         // The request that has enqueued the second job must not pass for that job.
-        let lacks_second_job = test.against.is_none()
-            && process.is_some_and(|process| !process.is_singleton)
-            && deployment.activity(|activity| activity.has_only_job(&hit.incarnation, hit.at));
-        if lacks_second_job && deployment.has_due_job().await? {
-            return Ok(false);
+        if test.against.is_none() && process.is_some_and(|process| !process.is_singleton) {
+            let held = &hit.incarnation;
+            let is_alone = deployment.activity(|activity| activity.has_only_job(held, hit.at));
+            if is_alone && deployment.has_due_job().await?
+                || deployment.activity(|activity| activity.has_only_prefetched(held, hit.at))
+            {
+                return Ok(false);
+            }
         }
         Ok(deployment.activity(|activity| activity.has_other_actor_run(hit.call, hit.at)))
     }

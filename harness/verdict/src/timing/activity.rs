@@ -310,9 +310,13 @@ impl Activity<'_> {
             // A submit command is not among the processes.
             let process = self.manifest.processes.get(&call.incarnation.role);
             let mut queues = process.into_iter().flat_map(|process| &process.consumes);
+            let is_claim = || {
+                let mut earlier = self.calls.by(&call.incarnation);
+                earlier.any(|one| one.received > 0 && one.call.normalized == call.normalized)
+            };
             holder == Some(&call.incarnation)
                 && queues.any(|(broker, _)| broker == dependency)
-                && !self.manifest.protocol_of(dependency).is_database()
+                && (!self.manifest.protocol_of(dependency).is_database() || is_claim())
         };
         open.iter().filter(move |call| {
             call.id != held && !self.routine.is_idle_call(call) && !is_delayed_poll(call)
@@ -340,6 +344,18 @@ impl Activity<'_> {
                 && (caller != held || answered.answered > since)
         });
         self.has_received(held, since) && !has_rival
+    }
+
+    /// Returns whether the process `held` has taken a job after `since`, and its role has done nothing else.
+    /// That job then waits in the memory of the process.
+    pub fn has_only_prefetched(&self, held: &Incarnation, since: Moment) -> bool {
+        let calls = self.calls.after(since).filter(|one| one.received > 0);
+        let work = calls.chain(self.work_after(since));
+        let mut own = work
+            .filter(|one| one.call.incarnation.role == held.role)
+            .peekable();
+        own.peek().is_some()
+            && own.all(|one| one.call.incarnation == *held && one.received > 0 && !one.wrote)
     }
 
     /// Returns whether an actor has done more than receive a message since `since`, or is trying to.
@@ -818,6 +834,26 @@ mod tests {
         assert!(!is_alone(&[receive(200), by(worker(2, 1), receive(400))]));
         assert!(!is_alone(&[receive(200), receive(400)]));
         assert!(!is_alone(&[]), "the held call is not part of a job");
+    }
+
+    #[test]
+    fn a_job_that_waits_in_the_held_process_is_not_a_rival() {
+        let is_prefetched = |later: &[_]| {
+            ask(&started(later), 900, |activity| {
+                activity.has_only_prefetched(&worker(1, 1), at(300))
+            })
+        };
+        assert!(is_prefetched(&[receive(200), receive(400)]));
+        assert!(!is_prefetched(&[
+            receive(200),
+            receive(400),
+            call("UPDATE", 500)
+        ]));
+        assert!(!is_prefetched(&[
+            receive(200),
+            by(worker(2, 1), receive(400))
+        ]));
+        assert!(!is_prefetched(&[receive(200)]));
     }
 
     #[test]

@@ -61,6 +61,8 @@ struct GateState {
     last_work: Option<Instant>,
     /// The connections whose open transaction has written something.
     uncommitted: HashSet<ConnectionId>,
+    /// The connections that have an open transaction.
+    in_transaction: HashSet<ConnectionId>,
     /// The calls whose delivery has gone through the gate.
     passed: HashSet<CallId>,
     /// When and how each process last got a message.
@@ -213,6 +215,24 @@ impl DeliveryGate {
         state.is_withholding || state.order != DeliveryOrder::Natural
     }
 
+    /// Returns whether a statement that claims a row of a queue table counts as a poll. In a transaction, the
+    /// row may be locked already, so no other instance could get it.
+    pub(super) fn delays_claims(&self, process: &Incarnation, connection: ConnectionId) -> bool {
+        let state = self.state();
+        state.order == DeliveryOrder::Spread
+            && state.held.as_ref() == Some(process)
+            && !state.in_transaction.contains(&connection)
+    }
+
+    pub(super) fn record_transaction(&self, connection: ConnectionId, is_open: bool) {
+        let connections = &mut self.state().in_transaction;
+        if is_open {
+            connections.insert(connection);
+        } else {
+            connections.remove(&connection);
+        }
+    }
+
     /// Records a reply that delivers no message.
     pub(super) fn record_reply(
         &self,
@@ -236,6 +256,7 @@ impl DeliveryGate {
         let mut state = self.state();
         state.end_call(connection, Instant::now());
         state.uncommitted.remove(&connection);
+        state.in_transaction.remove(&connection);
     }
 
     /// Records that `process` has got several messages from `queue` in one call.
@@ -389,6 +410,18 @@ mod tests {
         assert!(state.may_poll(&worker(1), PollKind::Request, now + POLL_PAUSE));
         state.held = Some(worker(1));
         assert!(!state.may_poll(&worker(1), PollKind::Request, now + POLL_PAUSE));
+    }
+
+    #[test]
+    fn only_a_held_process_waits_to_claim_and_never_in_a_transaction() {
+        let [single, locking] = [1, 2].map(ConnectionId);
+        let gate = DeliveryGate::default();
+        gate.set_order(DeliveryOrder::Spread);
+        gate.set_held(Some(worker(1)));
+        gate.record_transaction(locking, true);
+        assert!(gate.delays_claims(&worker(1), single));
+        assert!(!gate.delays_claims(&worker(1), locking));
+        assert!(!gate.delays_claims(&worker(2), single));
     }
 
     #[test]

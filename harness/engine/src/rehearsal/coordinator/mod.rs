@@ -229,13 +229,11 @@ impl Coordinator {
         let Some(process) = call.caller.incarnation().filter(|_| gate.is_active()) else {
             return;
         };
-        let is_poll = !self
-            .0
-            .shared
-            .state()
-            .activity
-            .polled_queues(call)
-            .is_empty();
+        let delays_claims = gate.delays_claims(process, call.connection);
+        let is_poll = {
+            let activity = &self.0.shared.state().activity;
+            !activity.polled_queues(call).is_empty() || delays_claims && activity.is_claim(call)
+        };
         let dependency = self.manifest().dependencies.get(&call.dependency);
         // Partitions keep the jobs apart already. A delay could keep a second group in the same process
         // from its record until the race is over (`kafka-shop`).
@@ -263,6 +261,12 @@ impl Coordinator {
             return;
         };
         let effects = call.confirmed_effects(self.manifest(), reply);
+        if let Some(is_open) = reply
+            .response()
+            .and_then(ProtocolResponse::is_in_transaction)
+        {
+            gate.record_transaction(call.connection, is_open);
+        }
         let is_delivery =
             |effect: &&ConfirmedEffect| matches!(effect, ConfirmedEffect::Delivered(..));
         let delivered = effects.iter().filter(is_delivery).count();

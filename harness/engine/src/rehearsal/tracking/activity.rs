@@ -334,6 +334,17 @@ impl Activity {
         self.manifest.protocol_of(&call.dependency).receive_mode() == Some(ReceiveMode::Claimed)
     }
 
+    /// Returns whether an equal statement has claimed a row of a queue table before.
+    pub(crate) fn is_claim(&self, call: &Call) -> bool {
+        let text = self
+            .is_to_database(call)
+            .then(|| call.request.inner().query_text());
+        text.flatten().is_some_and(|text| {
+            self.claim_statements
+                .contains(&call.dependency, digest(&text))
+        })
+    }
+
     /// Returns whether a call asks for messages. An idle consumer makes such calls forever.
     pub(crate) fn is_receive(&self, call: &Call) -> bool {
         if self.is_to_database(call) {
