@@ -44,7 +44,7 @@ struct Process {
     is_stopped: bool,
     /// Whether the harness has started it and has yet to see it exit.
     is_root: bool,
-    /// Since when every look has found it [awake](is_awake).
+    /// Since when every look has found one of its threads at work.
     running_since: Option<Instant>,
 }
 
@@ -117,11 +117,13 @@ impl Members {
         obstacle.map_or(Ok(true), Err)
     }
 
-    /// Returns for how long one process has been [awake](is_awake) at every call of this function.
+    /// Returns for how long one process has had a thread at work at every call of this function. Its children
+    /// do not count, because on a busy machine one of several pollers is always waiting for a CPU.
     pub(crate) fn longest_run(&mut self, now: Instant) -> Duration {
         let runs = self.processes.iter_mut().filter_map(|(id, process)| {
+            let is_at_work = process.has_run && open_threads(*id).iter().any(Thread::is_at_work);
             let since = process.running_since.unwrap_or(now);
-            process.running_since = (process.has_run && is_awake(*id)).then_some(since);
+            process.running_since = is_at_work.then_some(since);
             Some(now - process.running_since?)
         });
         runs.max().unwrap_or_default()
@@ -320,20 +322,10 @@ impl Process {
     }
 }
 
-/// Returns whether a thread of `process` or of a descendant is running, or waits for a CPU, a disk or the
-/// seccomp supervisor. A job that loads its modules spends most of its time in the last.
+/// Returns whether a thread of `process` or of a descendant is at work.
 pub fn is_awake(process: i32) -> bool {
-    open_threads(process).iter().any(|thread| {
-        let is_running = || {
-            let stat = thread.stat();
-            stat.is_some_and(|stat| matches!(stat.state, 'R' | 'D'))
-        };
-        // The supervisor may answer between the first two reads.
-        is_running()
-            || thread.is_supervised()
-            || is_running()
-            || thread.children().into_iter().any(is_awake)
-    })
+    let mut threads = open_threads(process).into_iter();
+    threads.any(|thread| thread.is_at_work() || thread.children().into_iter().any(is_awake))
 }
 
 fn open_threads(process: i32) -> Vec<Thread> {

@@ -85,6 +85,17 @@ impl Thread {
         rest.lines().next()?.parse().ok()
     }
 
+    /// Returns whether the thread runs, or waits for a CPU, a disk or the seccomp supervisor. A job that loads
+    /// its modules spends most of its time on the last.
+    pub(crate) fn is_at_work(&self) -> bool {
+        let is_running = || {
+            self.stat()
+                .is_some_and(|stat| matches!(stat.state, 'R' | 'D'))
+        };
+        // The supervisor may answer between the first two reads.
+        is_running() || self.is_supervised() || is_running()
+    }
+
     /// Returns whether the thread sleeps until the seccomp supervisor answers its system call.
     pub(crate) fn is_supervised(&self) -> bool {
         // The name of the function depends on what the compiler has inlined.
