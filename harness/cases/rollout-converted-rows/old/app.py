@@ -1,11 +1,7 @@
 from kit.workers import *
 from release import MIGRATION, OPEN, SHIPPABLE
 
-TABLE = "create table if not exists orders (reference text primary key, status text not null)"
-
-
-def migrate():
-    database().execute(f"{TABLE}; {MIGRATION}")
+SCHEMA = f"create table if not exists orders (reference text primary key, status text not null); {MIGRATION}"
 
 
 def api():
