@@ -1,7 +1,8 @@
-"""Saves the recordings that a case's explorations leave, and compares them with the saved ones."""
+"""Saves the recordings that a case's explorations and rollouts leave, and compares them with the saved ones."""
 import gzip, hashlib, json, re, socket, subprocess
 
-FILE = "recording.json.gz"
+EXPLORATION = "recording.json.gz"
+ROLLOUT = "rollout.json.gz"
 # The marks of a test that has reached its crash point and has a verdict.
 CONCLUSIVE = re.compile("✓ survived|✗ .*")
 
@@ -20,15 +21,18 @@ class Collector:
         self.places = sorted(((str(path), name) for path, name in places.items()), key=lambda place: -len(place[0]))
         self.seen = set()
         self.texts = []
+        self.endings = []
         self.reports = []
 
     def collect(self):
-        for path in sorted(self.directory.rglob(FILE), key=lambda path: path.stat().st_mtime_ns):
+        paths = [*self.directory.rglob(EXPLORATION), *self.directory.rglob(ROLLOUT)]
+        for path in sorted(paths, key=lambda path: path.stat().st_mtime_ns):
             content = path.read_bytes()
             # The gate repeats a few tests there, which is no exploration of its own.
             if content not in self.seen and path.parent.name != "repeat":
                 self.seen.add(content)
                 self.texts.append(self.make_portable(gzip.decompress(content).decode()))
+                self.endings.append(ROLLOUT if path.name == ROLLOUT else "json.gz")
                 report = path.with_name("report.txt")
                 self.reports.append(self.make_portable(report.read_text()) if report.exists() else None)
 
@@ -41,8 +45,8 @@ class Collector:
         """Replaces the files of a variant in `directory`, and returns them."""
         for path in saved(directory, label):
             path.unlink()
-        for number, text in enumerate(self.texts, 1):
-            path = directory / f"recordings/{label}.{number:02}.json.gz"
+        for number, (text, ending) in enumerate(zip(self.texts, self.endings), 1):
+            path = directory / f"recordings/{label}.{number:02}.{ending}"
             path.parent.mkdir(exist_ok=True)
             if self.is_third_party:
                 text = json.dumps(json.loads(text, object_hook=without_foreign_text), separators=(",", ":"))

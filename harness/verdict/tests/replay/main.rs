@@ -10,6 +10,7 @@
     reason = "this test reads the files that the crate itself must not"
 )]
 
+mod rollout;
 mod score;
 
 use std::fmt::Write as _;
@@ -59,6 +60,10 @@ fn replay(case: &Path) -> String {
     let mut text = String::new();
     let mut accepted = None;
     for path in list(&case.join("recordings")) {
+        if name_of(&path).ends_with(rehearsal_verdict::rollout::FILE) {
+            text += &rollout::replay(&path);
+            continue;
+        }
         let recording = read(&path);
         let manifest = Arc::new(recording.manifest.restore().unwrap());
         let _ = writeln!(

@@ -1,0 +1,50 @@
+//! Judges the recording of a rollout.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use rehearsal_core::redact::printable;
+use rehearsal_verdict::rollout::{Gate, Recording, Report, judge};
+
+use super::{decompress, name_of};
+
+/// Returns the deploy plan, the table and the findings.
+pub(super) fn replay(path: &Path) -> String {
+    let recording = Recording::from_json(&decompress(path))
+        .unwrap_or_else(|error| panic!("{} is stale: {error}", path.display()));
+    let manifests = recording.manifests.each_ref();
+    let [old, new] = manifests.map(|saved| saved.restore().unwrap());
+    let subjects = recording.subjects.iter();
+    let jobs = subjects.map(|subject| judge([&old, &new], &recording, subject).unwrap());
+    let jobs: Vec<_> = jobs.collect();
+    let missing = jobs.iter().flat_map(|job| &job.missing);
+    let missing: Vec<String> = missing.map(ToString::to_string).collect();
+    assert!(
+        missing.is_empty(),
+        "{} is stale; record it again, because it lacks:\n{}",
+        path.display(),
+        missing.join("\n")
+    );
+    let report = Report {
+        request: &recording.request,
+        jobs: &jobs,
+        unbuilt: &recording.unbuilt,
+        migrates: recording.migrates,
+        is_partial: false,
+        gate: Gate::default(),
+        system: &[],
+    };
+    let mut text = format!(
+        "==== {}\n{}\n{}",
+        name_of(path),
+        report.answer(),
+        report.table()
+    );
+    for finding in report.findings() {
+        let _ = write!(text, "{}\n{}", finding.heading(), finding.body());
+    }
+    for fact in report.facts() {
+        let _ = writeln!(text, "{}: {}", fact.label, fact.text);
+    }
+    printable(&text)
+}
