@@ -17,8 +17,8 @@ postgres:
       in_flight: finished_at is null and locked_by_id is not null
       due: coalesce(scheduled_at, created_at) <= now() at time zone 'utc'
       claim: locked_at
-      # The lock has no timeout, so a running worker loses it only with its connection. The
-      # notification wakes the workers before their next poll.
+      # The lock has no timeout, so a running worker loses it only with its connection.
+      # `pg_notify` wakes the workers before their next poll.
       expire: >-
         with released as (
         update good_jobs set locked_by_id = null, locked_at = null
