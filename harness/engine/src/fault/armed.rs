@@ -141,10 +141,11 @@ impl Faults {
 
     /// Returns the first active outage that matches a call. `messages` are those that the call
     /// belongs to. `declared` has all messages of the scenario in order, so that an outage can
-    /// select every Nth one.
+    /// select every Nth one. `is_first` says that the call is the first on its connection.
     pub(crate) fn matching_outage(
         &self,
         call: &Call,
+        is_first: bool,
         messages: &BTreeSet<MessageName>,
         declared: &IndexSet<MessageName>,
     ) -> Option<&ArmedFault> {
@@ -166,12 +167,15 @@ impl Faults {
                 .is_none_or(|only| request.matches_filter(only));
             let is_allowed_read =
                 armed.fault.effect == Effect::ReadOnly && !request.needs_write_access();
+            // The connection was opened before the refusals began. Another outage can still fail its call.
+            let is_already_connected = is_first && armed.refuses_connections();
             let selects_message = armed.targets.is_empty()
                 || messages
                     .iter()
                     .any(|message| armed.targets_message(message));
             selects_call
                 && !is_allowed_read
+                && !is_already_connected
                 && selects_message
                 && calls.one_in.is_none_or(is_one_in)
         });

@@ -39,9 +39,10 @@ impl OutageFilter {
     ) -> Option<(FaultId, Effect)> {
         let state = &mut *self.shared.state();
         let is_first = state.connections.mark_used(call.connection);
-        let armed = state
-            .faults
-            .matching_outage(call, messages, state.correlator.declared())?;
+        let armed =
+            state
+                .faults
+                .matching_outage(call, is_first, messages, state.correlator.declared())?;
         let outage = (armed.id, armed.fault.effect.clone());
         if armed.side == Some(Side::After) {
             state
@@ -49,11 +50,8 @@ impl OutageFilter {
                 .set_reply_outage(call.id, outage.clone());
             return matches!(outage.1, Effect::Reply(_)).then_some(outage);
         }
-        // A connection that was opened before the outage began can still make its first call. If
-        // the server itself is suspended or killed, the proxy does not need to interfere.
-        let is_allowed =
-            outage.1.needs_dedicated_server() || (is_first && armed.refuses_connections());
-        (!is_allowed).then_some(outage)
+        // If the server itself is suspended or killed, the proxy does not need to interfere.
+        (!outage.1.needs_dedicated_server()).then_some(outage)
     }
 
     /// Applies the active outages to a request. If one outage holds the request, the other outages

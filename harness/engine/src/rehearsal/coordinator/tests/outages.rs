@@ -100,6 +100,26 @@ async fn ends_after_call_limit_or_on_request() {
 }
 
 #[tokio::test]
+async fn refusal_does_not_hide_a_reset_from_the_first_call() {
+    let first_call = async |effects: &[Effect]| {
+        let fixture = running();
+        for effect in effects {
+            let fault = outage(effect.clone(), None, None);
+            fixture.coordinator.faults().inject(fault).await;
+        }
+        fixture.before(&parcel(&fixture, "M1")).await
+    };
+    assert!(matches!(
+        first_call(&[Effect::Refuse]).await,
+        RequestAction::Forward
+    ));
+    assert!(matches!(
+        first_call(&[Effect::Refuse, Effect::Reset]).await,
+        RequestAction::Disconnect(CloseMode::Reset)
+    ));
+}
+
+#[tokio::test]
 async fn is_confirmed_only_once() {
     let fixture = running();
     fixture
