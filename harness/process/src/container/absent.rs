@@ -26,6 +26,10 @@ impl Engine {
     pub async fn version(&self) -> Result<String, EngineError> {
         match self.0 {}
     }
+
+    pub async fn image_id(&self, _: &str) -> Result<String, EngineError> {
+        match self.0 {}
+    }
 }
 
 pub(super) fn open<'a>(
