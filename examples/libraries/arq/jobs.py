@@ -9,7 +9,7 @@ async def ship(_context, reference):
     try:
         await asyncio.to_thread(shop.ship, reference)
     except Exception as error:
-        raise Retry(defer=5) from error
+        raise Retry(defer=120) from error
 
 
 class WorkerSettings:

@@ -30,7 +30,7 @@ func runAPI(pool *pgxpool.Pool) error {
 			return err
 		}
 		// With the default of 25 retries, a declined payment would be retried for weeks.
-		_, err = jobs.EnqueueContext(ctx, asynq.NewTask(shipOrder, payload), asynq.MaxRetry(3))
+		_, err = jobs.EnqueueContext(ctx, asynq.NewTask(shipOrder, payload), asynq.MaxRetry(5))
 		return err
 	})
 }

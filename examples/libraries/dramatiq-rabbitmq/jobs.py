@@ -6,7 +6,7 @@ import shop
 dramatiq.set_broker(RabbitmqBroker(url="amqp://localhost:5672", confirm_delivery=True))
 
 
-@dramatiq.actor(max_retries=3)
+@dramatiq.actor(max_retries=6)
 def ship(reference):
     shop.ship(reference)
 

@@ -7,7 +7,7 @@ import shop
 dramatiq.set_broker(SQSBroker(visibility_timeout=30))
 
 
-@dramatiq.actor(max_retries=3)
+@dramatiq.actor(max_retries=6)
 def ship(reference):
     shop.ship(reference)
 

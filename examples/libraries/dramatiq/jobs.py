@@ -6,7 +6,7 @@ import shop
 dramatiq.set_broker(RedisBroker())
 
 
-@dramatiq.actor(max_retries=3)
+@dramatiq.actor(max_retries=6)
 def ship(reference):
     shop.ship(reference)
 

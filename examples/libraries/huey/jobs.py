@@ -5,7 +5,7 @@ import shop
 huey = RedisHuey()
 
 
-@huey.task(retries=3)
+@huey.task(retries=3, retry_delay=120)
 def ship(reference):
     shop.ship(reference)
 

@@ -5,7 +5,7 @@ import shop
 app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=shop.DATABASE))
 
 
-@app.task(retry=3)
+@app.task(retry=procrastinate.RetryStrategy(max_attempts=3, wait=120))
 def ship(reference):
     shop.ship(reference)
 

@@ -39,7 +39,7 @@ func runAPI(pool *pgxpool.Pool) error {
 				return err
 			}
 			// With the default of 25 attempts, a declined payment would be retried for weeks.
-			_, err := jobs.InsertTx(ctx, tx, ShipOrder{order}, &river.InsertOpts{MaxAttempts: 4})
+			_, err := jobs.InsertTx(ctx, tx, ShipOrder{order}, &river.InsertOpts{MaxAttempts: 6})
 			return err
 		})
 	})

@@ -11,7 +11,7 @@ processes:
     command: python3 -c "import jobs; jobs.serve()"
     listens: 8000
   worker:
-    command: rq worker
+    command: rq worker --with-scheduler
     environment: { BROKEN: "1" }
     consumes: redis
 messages:

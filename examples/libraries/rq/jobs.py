@@ -6,4 +6,4 @@ import shop
 
 def serve():
     queue = Queue(connection=Redis())
-    shop.serve(lambda reference: queue.enqueue(shop.ship, reference, retry=Retry(max=3)))
+    shop.serve(lambda reference: queue.enqueue(shop.ship, reference, retry=Retry(max=3, interval=120)))

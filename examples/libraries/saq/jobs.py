@@ -17,7 +17,7 @@ settings = {"queue": Queue.from_url(REDIS), "functions": [ship]}
 async def enqueue(reference):
     queue = Queue.from_url(REDIS)
     try:
-        await queue.enqueue("ship", reference=reference, retries=4)
+        await queue.enqueue("ship", reference=reference, retries=4, retry_delay=120)
     finally:
         await queue.disconnect()
 

@@ -8,9 +8,14 @@ import shop
 broker = RedisStreamBroker("redis://localhost:6379").with_middlewares(SimpleRetryMiddleware())
 
 
-@broker.task(retry_on_error=True)
-def ship(reference):
-    shop.ship(reference)
+@broker.task(retry_on_error=True, max_retries=4)
+async def ship(reference):
+    try:
+        await asyncio.to_thread(shop.ship, reference)
+    except Exception:
+        # Without a scheduler, a retry comes at once.
+        await asyncio.sleep(120)
+        raise
 
 
 def serve():

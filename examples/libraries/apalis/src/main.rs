@@ -41,7 +41,7 @@ async fn main() -> Result<(), BoxDynError> {
             WorkerBuilder::new(Uuid::new_v4().to_string())
                 .backend(PostgresStorage::<Order>::new(&pool))
                 .data(pool)
-                .build(ship)
+                .build(ship_or_wait)
                 .run()
                 .await?;
         }
@@ -71,7 +71,16 @@ fn is_broken() -> bool {
     env::var_os("BROKEN").is_some()
 }
 
-async fn ship(order: Order, pool: Data<PgPool>) -> Result<(), BoxDynError> {
+async fn ship_or_wait(order: Order, pool: Data<PgPool>) -> Result<(), BoxDynError> {
+    let result = ship(order, &pool).await;
+    if result.is_err() {
+        // The next poll takes a failed job again, so a short outage would use up all its attempts.
+        tokio::time::sleep(Duration::from_secs(120)).await;
+    }
+    result
+}
+
+async fn ship(order: Order, pool: &PgPool) -> Result<(), BoxDynError> {
     charge(&order).await?;
     let mut transaction = pool.begin().await?;
     let marked =

@@ -2,6 +2,6 @@ import Queue from "bull";
 
 export const orders = new Queue("orders", "redis://localhost:6379", {
   // Bull does not retry a failed job by default.
-  defaultJobOptions: { attempts: 5, backoff: { type: "exponential", delay: 1000 } },
+  defaultJobOptions: { attempts: 10, backoff: { type: "exponential", delay: 1000 } },
 });
 orders.on("error", console.error);

@@ -10,7 +10,7 @@ app.post("/orders", async (request, response) => {
   await inTransaction(async (client) => {
     await client.query("insert into orders (reference) values ($1) on conflict do nothing", [reference]);
     // With the default of 25 attempts, a job takes days to fail for good.
-    await client.query("select graphile_worker.add_job('ship-order', $1::json, max_attempts => 5)", [{ reference }]);
+    await client.query("select graphile_worker.add_job('ship-order', $1::json, max_attempts => 7)", [{ reference }]);
   });
   response.sendStatus(202);
 });

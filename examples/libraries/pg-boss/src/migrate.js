@@ -10,5 +10,6 @@ await pool.end();
 
 const boss = new PgBoss({ connectionString, supervise: false, schedule: false });
 await boss.start();
-await boss.createQueue("ship-order");
+// By default, a job gets two retries without a delay.
+await boss.createQueue("ship-order", { retryLimit: 3, retryDelay: 120 });
 await boss.stop({ graceful: false });

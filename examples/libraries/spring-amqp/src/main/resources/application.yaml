@@ -9,6 +9,9 @@ spring:
     publisher-confirm-type: simple
     listener:
       simple:
-        # By default, a failed message is requeued at once, forever. This rejects it after three retries.
+        # By default, a failed message is requeued at once, forever. This rejects it after six minutes.
         retry:
           enabled: true
+          max-retries: 5
+          multiplier: 4
+          max-interval: 5m

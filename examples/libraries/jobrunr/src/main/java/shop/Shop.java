@@ -27,7 +27,7 @@ public final class Shop {
     }
 
     // With the default of ten retries, a declined payment would be retried for a day.
-    @Job(name = "ship-order", retries = 3)
+    @Job(name = "ship-order", retries = 6)
     public static void shipOrder(String reference) throws Exception {
         Shipping.ship(reference);
     }
