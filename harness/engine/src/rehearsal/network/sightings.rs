@@ -175,7 +175,7 @@ fn classify(start: &[u8]) -> Opening {
 }
 
 /// Guesses the protocol of a connection. Recognized first bytes decide. If they are encrypted or
-/// missing, the host name or a well-known port decides. TLS to any other address counts as HTTP.
+/// missing, the host name or a well-known port decides. TLS to an unassigned port counts as HTTP.
 fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> {
     let by_address = match address.port {
         _ if address.host.starts_with("sqs.") => Some("sqs"),
@@ -194,6 +194,8 @@ fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> 
     };
     match opening {
         Opening::Known(protocol) => Some(protocol),
+        // These ports belong to other protocols, such as IMAP, LDAP and that of MongoDB.
+        Opening::Tls if matches!(address.port, Some(..1024 | 27017)) => by_address,
         Opening::Tls => by_address.or(Some("http")),
         Opening::Nothing => by_address,
         // A MySQL client waits for the server, and may answer our wrong greeting with anything.
@@ -391,6 +393,9 @@ mod tests {
             ("search:9200", b"GET / HTTP/1.1\r\n", Some("http")),
             ("grpc:80", b"PRI * HTTP/2.0\r\n", None),
             ("pay:8443", b"\x16\x03\x01", Some("http")),
+            ("pay:443", b"\x16\x03\x01", Some("http")),
+            ("imap:993", b"\x16\x03\x01", None),
+            ("db:27017", b"\x16\x03\x01", None),
             ("cache:6380", b"\x16\x03\x01", Some("redis")),
             ("db:5432", b"", Some("postgres")),
             ("db:3306", b"", Some("mysql")),
