@@ -11,7 +11,7 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::Manifest;
 
 use crate::model::flow::Flow;
-use crate::model::point::CrashPoint;
+use crate::model::point::{CrashPoint, Phase};
 use crate::model::routine::Routine;
 use crate::model::trace::GeneratedNames;
 
@@ -65,22 +65,46 @@ impl<'a> Usual<'a> {
             let calls = self.calls.iter();
             calls.filter(|answered| answered.call.incarnation.role == point.process)
         };
-        let mut at_point = own().filter(|answered| point.call.covers(&answered.call.normalized));
-        let required = match (hit, at_point.nth(point.nth as usize - 1)) {
-            (None, _) => allowed.clone(),
-            (_, Some(target)) => {
-                self.effects(own().filter(|earlier| earlier.answered < target.call.began))
-            }
-            (_, None) => Effects::new(),
+        let Some(hit) = hit else {
+            return is_within(&allowed, &made, 1) && is_within(&made, &allowed, messages);
         };
-        let count = |effects: &Effects<'a>, key| effects.get(key).copied().unwrap_or_default();
-        required
-            .iter()
-            .all(|(key, needed)| count(&made, key) >= *needed)
-            && made
-                .iter()
-                .all(|(key, times)| *times <= messages * count(&allowed, key))
+        let mut at_point = own().filter(|answered| self.counts_toward(point, answered));
+        let is_on_time = at_point.nth(point.nth as usize - 1).is_none_or(|target| {
+            let required = self.effects(own().filter(|other| other.answered < target.call.began));
+            // A reset can change a reply, as when it removes the key of a worker's heartbeat. A fault that
+            // waits for the usual reply then hits a later call of the same form, which is another point.
+            let ahead = self.effects(own().filter(|other| other.call.began > target.answered));
+            let is_hit = |other: &&AnsweredCall| other.call.incarnation == hit.incarnation;
+            let reached = self.effects(calls.iter().filter(is_early).filter(is_hit));
+            let is_late = point.phase == Phase::Work
+                && ahead.iter().any(|(key, times)| {
+                    count(&reached, key) + times > messages * count(&allowed, key)
+                });
+            is_within(&required, &made, 1) && !is_late
+        });
+        is_on_time && is_within(&made, &allowed, messages)
     }
+
+    /// Returns whether `answered` is one of the occurrences that number `point`.
+    fn counts_toward(&self, point: &CrashPoint, answered: &AnsweredCall) -> bool {
+        let call = &answered.call;
+        let idle = self
+            .routine
+            .idle_values(&point.process, &call.normalized, point.reply);
+        point.call.covers(&call.normalized)
+            && point.reply.is_none_or(|reply| reply == answered.kind)
+            && !idle.is_some_and(|idle| call.values.iter().any(|digest| idle.contains(digest)))
+    }
+}
+
+/// Returns whether `limit`, taken `times` times, has all of `effects`.
+fn is_within<'a>(effects: &Effects<'a>, limit: &Effects<'a>, times: u32) -> bool {
+    let mut effects = effects.iter();
+    effects.all(|(key, made)| *made <= times * count(limit, key))
+}
+
+fn count<'a>(effects: &Effects<'a>, key: &(&'a RoleName, &'a NormalizedCall)) -> u32 {
+    effects.get(key).copied().unwrap_or_default()
 }
 
 /// Returns the processes that a failed call may have left broken. `hits` are those of the faults that
@@ -157,6 +181,7 @@ mod tests {
             ("update a, update a, POST /mail", false),
             ("update a, update c, POST /mail", false),
             ("update a, update b", false),
+            ("update a, update b, POST /mail", false),
         ] {
             assert_eq!(is_usual(made), expected, "{made}");
         }
