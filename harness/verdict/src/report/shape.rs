@@ -103,8 +103,11 @@ impl<'a> Diagnosis<'a> {
             && flow
                 .unrecorded_delivery(&window.example().sequence)
                 .is_none()
-            && cause.is_some_and(|(_, call)| {
-                owner.is_some() && !is_delivery_or_its_record(flow, call, target)
+            && cause.is_some_and(|(shape, call)| {
+                // To a broker that is down, a worker is as good as dead.
+                let is_cut_off =
+                    window.trigger.fault == FaultKind::Outage && shape == Shape::ClaimNotReleased;
+                owner.is_some() && !is_cut_off && !is_delivery_or_its_record(flow, call, target)
             })
         {
             cause = Some((Shape::ErrorNotRetried, target));
@@ -327,7 +330,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
         if let Some(delivery) = self.flow.unrecorded_delivery(&example.sequence) {
             return Some(Symptom::Dropped(delivery));
         }
-        if let Some(claim) = self.claim() {
+        if let Some(claim) = self.claim().or_else(|| self.abandoned_delivery()) {
             return Some(Symptom::Kept(claim));
         }
         if example.mark == Mark::Stuck {
@@ -666,6 +669,23 @@ impl<'a, 'w> Suspects<'a, 'w> {
             _ => false,
         };
         is_claim.then_some(opening)
+    }
+
+    /// Returns the delivery of a job that is stuck after a long downtime of its worker or its broker.
+    /// These faults are tested at only one point, so their window does not reach back to the delivery.
+    fn abandoned_delivery(&self) -> Option<&'a FlowCall> {
+        let mut done = self.done.iter().copied();
+        let delivery = done.rfind(|call| call.kind == CallKind::Receive)?;
+        let later = self.count_after_fault(delivery);
+        let is_abandoned = match self.window.trigger.fault {
+            FaultKind::LongKill => later == 0,
+            // The test of an outage ends with a new message, which has a delivery of its own.
+            FaultKind::Outage => {
+                later <= 1 && self.target()?.call.dependency == delivery.call.dependency
+            }
+            _ => false,
+        };
+        (is_abandoned && self.window.example().mark == Mark::Stuck).then_some(delivery)
     }
 
     /// Returns whether `opening` marks a row of a table that serves as a queue: the process does its work
@@ -1056,6 +1076,32 @@ mod tests {
             diagnose(&calls, failed(test(Rejected, "ack"), &[(Missing, "a")])),
             "acknowledged-too-early receive (library)"
         );
+    }
+
+    #[test]
+    fn a_job_that_is_stuck_after_a_downtime_is_blamed_on_its_delivery() {
+        let mut calls = flow("receive, insert a, insert b, ack");
+        calls.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "queue".into(),
+            bookkeeping: Vec::new(),
+            windows: vec![KnownWindow {
+                shape: Shape::ClaimNotReleased,
+                after: vec!["receive".to_owned()],
+                behavior: String::new(),
+                fix: String::new(),
+                unavoidable: true,
+            }],
+        });
+        let stuck = |test| {
+            let mut outcome = failed(test, &[(Missing, "b")]);
+            outcome.mark = Mark::Stuck;
+            diagnose(&calls, outcome)
+        };
+        let known = "claim-not-released receive (library)";
+        assert_eq!(stuck(after(FaultKind::LongKill, "insert a")), known);
+        assert_eq!(stuck(test(FaultKind::Outage, "ack")), known);
+        assert_ne!(stuck(test(FaultKind::Outage, "insert b")), known);
     }
 
     #[test]
