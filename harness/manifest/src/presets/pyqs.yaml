@@ -6,3 +6,9 @@ sqs:
   job_name: '"task": ?"([^"]+)"'
   queues:
     "{queue}": {}
+  windows:
+    - shape: not-resumed
+      after: [ReceiveMessage]
+      behavior: stops reading its queues if it cannot reach SQS, but does not exit
+      unavoidable: true
+      fix: restart the worker when the age of the oldest message grows

@@ -79,10 +79,15 @@ impl<'a> Diagnosis<'a> {
     pub(crate) fn new(flow: &'a Flow, window: &Window<'_>) -> Self {
         if window.example().has_reason(ReasonId::NotResumed) {
             let delivery = || flow.calls.iter().find(|call| call.kind.is_delivery());
-            let blamed = flow.target(&window.example().test).or_else(delivery);
+            let test = &window.example().test;
+            let blamed = flow.target(test).or_else(delivery);
+            // A library's window explains only an outage of its own broker.
+            let owner = blamed
+                .filter(|call| call.call.dependency.as_str() == test.site.owner())
+                .and_then(|call| library_owner(flow, Shape::NotResumed, call));
             return Self {
                 cause: blamed.map(|call| (Shape::NotResumed, call)),
-                owner: Owner::Application,
+                owner: owner.unwrap_or(Owner::Application),
             };
         }
         let mut cause = Suspects::new(flow, window).and_then(|suspects| suspects.cause());
@@ -837,6 +842,7 @@ mod tests {
     use crate::model::fault_kind::FaultKind::{Kill, Paused, Rejected, Restart};
     use crate::model::flow::UsedLibrary;
     use crate::model::outcome::MarkReason;
+    use crate::model::point::Site;
 
     fn diagnose(flow: &Flow, outcome: Outcome) -> String {
         let outcomes = [outcome];
@@ -1078,21 +1084,43 @@ mod tests {
         );
     }
 
-    #[test]
-    fn a_job_that_is_stuck_after_a_downtime_is_blamed_on_its_delivery() {
-        let mut calls = flow("receive, insert a, insert b, ack");
-        calls.libraries.push(UsedLibrary {
+    /// Returns a flow whose library has a known window of `shape` after its delivery.
+    fn flow_with_window(calls: &str, shape: Shape) -> Flow {
+        let mut flow = flow(calls);
+        flow.libraries.push(UsedLibrary {
             name: "Courier".to_owned(),
             dependency: "queue".into(),
             bookkeeping: Vec::new(),
             windows: vec![KnownWindow {
-                shape: Shape::ClaimNotReleased,
+                shape,
                 after: vec!["receive".to_owned()],
                 behavior: String::new(),
                 fix: String::new(),
                 unavoidable: true,
             }],
         });
+        flow
+    }
+
+    #[test]
+    fn a_library_owns_a_worker_that_stops_only_after_an_outage_of_its_broker() {
+        let calls = flow_with_window("receive, insert a, ack", Shape::NotResumed);
+        for (dependency, owner) in [("queue", "library"), ("database", "application")] {
+            let mut outage = test(FaultKind::Outage, "receive");
+            outage.site = Site::BeforeWorkload(dependency.into());
+            let mut outcome = failed(outage, &[(Missing, "a")]);
+            outcome.reasons.push(MarkReason {
+                id: ReasonId::NotResumed,
+                text: String::new(),
+            });
+            let expected = format!("not-resumed receive ({owner})");
+            assert_eq!(diagnose(&calls, outcome), expected);
+        }
+    }
+
+    #[test]
+    fn a_job_that_is_stuck_after_a_downtime_is_blamed_on_its_delivery() {
+        let calls = flow_with_window("receive, insert a, insert b, ack", Shape::ClaimNotReleased);
         let stuck = |test| {
             let mut outcome = failed(test, &[(Missing, "b")]);
             outcome.mark = Mark::Stuck;
