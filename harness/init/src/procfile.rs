@@ -50,8 +50,11 @@ fn add(text: &str, draft: &mut Draft) -> Result<(), (usize, InitError)> {
         };
         if name == "web" {
             process.listens = Some(Listens::Assigned);
-            let port = "${port}".to_owned();
-            process.environment.insert("PORT".to_owned(), port);
+            // With `PORT`, the harness would wait at a port that such a command never opens.
+            if !names_port(command) {
+                let port = "${port}".to_owned();
+                process.environment.insert("PORT".to_owned(), port);
+            }
         }
         match name {
             "release" => draft.prepare.push(process),
@@ -59,6 +62,15 @@ fn add(text: &str, draft: &mut Draft) -> Result<(), (usize, InitError)> {
         }
     }
     Ok(())
+}
+
+/// Returns whether `command` has a fixed port, as in `-p 3000` or `--bind 0.0.0.0:8000`.
+fn names_port(command: &str) -> bool {
+    let words: Vec<&str> = command.split([' ', '=']).collect();
+    let is_port = |word: &str| word.parse::<u16>().is_ok();
+    let is_address = |word: &&str| word.rsplit_once(':').is_some_and(|(_, end)| is_port(end));
+    let is_option = |pair: &[&str]| matches!(pair[0], "-p" | "--port") && is_port(pair[1]);
+    !command.contains("PORT") && (words.iter().any(is_address) || words.windows(2).any(is_option))
 }
 
 /// A command is for a shell, whose variables must not be taken for placeholders.
@@ -89,6 +101,22 @@ mod tests {
         assert_eq!(web.environment["PORT"], "${port}");
         assert_eq!(worker.args, ["sidekiq", "-q", "mail"]);
         assert_eq!(draft.prepare[0].args, ["rails", "db:migrate"]);
+    }
+
+    #[test]
+    fn a_command_with_a_fixed_port_gets_no_other() {
+        for (command, gets_port) in [
+            ("bin/rails server -p 3000", false),
+            ("uvicorn shop:app --port=8000", false),
+            ("gunicorn shop:app --bind 0.0.0.0:8000", false),
+            ("gunicorn shop:app --timeout 1200", true),
+            ("serve -p $PORT --metrics :9100", true),
+        ] {
+            let mut draft = Draft::default();
+            add(&format!("web: {command}"), &mut draft).unwrap();
+            let environment = &draft.processes[0].environment;
+            assert_eq!(environment.contains_key("PORT"), gets_port, "{command}");
+        }
     }
 
     #[test]
