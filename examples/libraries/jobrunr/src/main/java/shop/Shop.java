@@ -1,6 +1,8 @@
 package shop;
 
 import java.util.List;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
 import org.jobrunr.configuration.JobRunr;
 import org.jobrunr.jobs.annotations.Job;
 import org.jobrunr.scheduling.BackgroundJob;
@@ -19,7 +21,15 @@ public final class Shop {
                 .useStorageProvider(new PostgresStorageProvider(Database.POOL, DatabaseOptions.SKIP_CREATE))
                 .useBackgroundJobServer()
                 .initialize();
+        Executors.newSingleThreadScheduledExecutor().scheduleWithFixedDelay(Shop::exitIfStopped, 1, 1, TimeUnit.MINUTES);
         Api.serve(Shop::enqueue);
+    }
+
+    // JobRunr stops for good if its database is down, so the process must exit to be restarted.
+    private static void exitIfStopped() {
+        if (!JobRunr.getBackgroundJobServer().isRunning()) {
+            System.exit(1);
+        }
     }
 
     static void enqueue(String reference) {
