@@ -14,8 +14,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use rehearsal_preload::go::is_go;
 use rehearsal_preload::{Library, Variables};
 
@@ -471,14 +469,15 @@ impl Skipping<'_> {
         }
     }
 
-    /// Sends `SIGALRM` to the process that was woken for its alarm timer and has asked the harness
-    /// for that signal. Returns whether a signal was sent.
+    /// Sends the signal of a timer to the process that was woken for it and has asked the harness
+    /// to do so. Returns whether a signal was sent.
     fn ring_alarm(&self) -> bool {
-        let process = self.clock.table.take_alarm();
+        let Some(alarm) = self.clock.table.take_alarm() else {
+            return false;
+        };
         let members = self.clock.members();
-        let process = process.and_then(|id| members.resolve(id));
-        let process = process.filter(|pid| members.contains(*pid));
-        process.is_some_and(|pid| kill(Pid::from_raw(pid), Signal::SIGALRM).is_ok())
+        let process = members.resolve(alarm.process);
+        process.is_some_and(|pid| members.contains(pid) && alarm.send(pid))
     }
 
     /// Returns `false` if the thread cannot be woken yet.

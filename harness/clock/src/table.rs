@@ -15,6 +15,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use nix::libc;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 /// `WAKE` in `wake.c`: a signal that glibc keeps programs from using.
 pub(crate) const WAKE: i32 = 32;
@@ -32,8 +34,13 @@ struct Layout {
     /// No entry of `waits` from this index on has ever been used.
     used: AtomicI64,
     overflowed: AtomicI64,
-    /// [`ALARM_OFFER`], the process that has accepted the offer, or zero.
+    /// [`ALARM_OFFER`], the process that has accepted the offer, or zero. It is -2 while a process
+    /// writes the next two fields.
     alarm: AtomicI64,
+    /// The signal of a POSIX timer, or zero for the `SIGALRM` of `alarm` and `setitimer`.
+    alarm_signal: AtomicI64,
+    /// The `si_value` of a POSIX timer.
+    alarm_value: AtomicI64,
     /// Until this time, the kernel is about to send the signal of an overdue timer.
     busy_until: AtomicI64,
     /// The device number of the harness's `/proc`.
@@ -61,6 +68,27 @@ impl Id {
             0 => Self::Global(id),
             namespace => Self::Local { namespace, id },
         }
+    }
+}
+
+/// The signal of a timer that is due, which the harness sends in place of the kernel.
+pub(crate) struct Alarm {
+    pub(crate) process: Id,
+    signal: i32,
+    value: i64,
+}
+
+impl Alarm {
+    /// Returns whether the signal was sent.
+    pub(crate) fn send(&self, process: i32) -> bool {
+        #[cfg(target_os = "linux")]
+        if self.signal != 0 {
+            let info = signal_info(libc::SI_TIMER, self.value);
+            let call = libc::SYS_rt_sigqueueinfo;
+            // SAFETY: The kernel only reads `info`, which has the size of a `siginfo_t`.
+            return unsafe { libc::syscall(call, process, self.signal, info.as_ptr()) } == 0;
+        }
+        kill(Pid::from_raw(process), Signal::SIGALRM).is_ok()
     }
 }
 
@@ -173,15 +201,19 @@ impl Table {
         self.now() < duration(&self.layout().busy_until)
     }
 
-    /// Offers to send `SIGALRM` for the next thread that is woken, if its alarm is due.
+    /// Offers to send the signal for the next thread that is woken, if its timer is due.
     pub(crate) fn offer_alarm(&self) {
         self.layout().alarm.store(ALARM_OFFER, SeqCst);
     }
 
-    /// Withdraws the offer, and returns the process that has accepted it.
-    pub(crate) fn take_alarm(&self) -> Option<Id> {
+    /// Withdraws the offer, and returns the signal of the process that has accepted it.
+    pub(crate) fn take_alarm(&self) -> Option<Alarm> {
         let process = self.layout().alarm.swap(0, SeqCst);
-        (process > 0).then(|| Id::parse(process))
+        (process > 0).then(|| Alarm {
+            process: Id::parse(process),
+            signal: number(&self.layout().alarm_signal),
+            value: self.layout().alarm_value.load(SeqCst),
+        })
     }
 
     /// Lets a process join that cannot do so itself.
@@ -293,6 +325,15 @@ pub(crate) fn vdso_clock_gettime() -> Option<u64> {
     }
 }
 
+/// Returns a little-endian `siginfo_t` with `si_code` and `si_value`, for which `libc` has no setter.
+#[cfg(target_os = "linux")]
+fn signal_info(code: i32, value: i64) -> [i64; 16] {
+    let mut info = [0; 16];
+    info[1] = code.cast_unsigned().into();
+    info[3] = value;
+    info
+}
+
 /// Makes a `thread` of the wait's process compute its timeout again.
 pub(crate) fn wake(wait: &Wait, thread: i32) {
     #[cfg(target_os = "linux")]
@@ -302,10 +343,8 @@ pub(crate) fn wake(wait: &Wait, thread: i32) {
             unsafe { libc::syscall(libc::SYS_tgkill, wait.process, thread, libc::SIGURG) };
             return;
         };
-        // A `siginfo_t` with `si_code` and `si_value`, for which `libc` has no setter.
-        let mut info = [0_i32; 32];
-        info[2] = libc::SI_QUEUE;
-        info[6] = i32::try_from(entry.index).expect("the table is small");
+        let index = i64::try_from(entry.index).expect("the table is small");
+        let info = signal_info(libc::SI_QUEUE, index);
         let call = libc::SYS_rt_tgsigqueueinfo;
         // SAFETY: The kernel only reads `info`, which has the size of a `siginfo_t`.
         unsafe { libc::syscall(call, wait.process, thread, WAKE, info.as_ptr()) };

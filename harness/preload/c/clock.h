@@ -22,6 +22,7 @@
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
+#include <ucontext.h>
 
 typedef int64_t nanos;
 #define MICROSECOND 1000LL
@@ -61,12 +62,13 @@ static inline bool counts_cpu(clockid_t clock) {
  * nanoseconds on the shifted monotonic clock. */
 #define CAPACITY 1024
 #define ALARM_OFFER (-1)
+#define ALARM_CLAIMED (-2)
 typedef _Atomic int64_t word;
 struct entry {
     word thread, process, deadline, length, is_timer;
 };
 struct table {
-    word offset, arrived, used, overflowed, alarm, busy_until, proc_device, skippers;
+    word offset, arrived, used, overflowed, alarm, alarm_signal, alarm_value, busy_until, proc_device, skippers;
     word arrivals[CAPACITY];
     struct entry entries[CAPACITY];
 };
@@ -117,6 +119,8 @@ INTERNAL int millis_left(const struct wait *wait);
 INTERNAL struct timespec unused_time(const struct wait *wait, struct timespec length);
 /* Returns true, and updates the timeout, if only WAKE has interrupted the call. Otherwise ends the wait. */
 INTERNAL bool resumes(struct wait *wait, bool is_interrupted);
+/* Returns whether `signal` would run a handler of the program in the thread that WAKE has interrupted. */
+INTERNAL bool is_handled(int signal, const ucontext_t *context);
 INTERNAL void start_waking(void);
 INTERNAL void republish_wait(void);
 
@@ -129,6 +133,6 @@ INTERNAL void republish_wait(void);
 
 /* timers.c */
 
-INTERNAL void update_timer(const struct entry *entry);
+INTERNAL void update_timer(const struct entry *entry, const ucontext_t *context);
 INTERNAL void adopt_alarm(void);
 INTERNAL void forget_timers(void);

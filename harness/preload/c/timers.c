@@ -10,7 +10,7 @@
 #define MAX_TIMERS 256
 /* From <linux/timerfd.h>, which conflicts with libc's headers. */
 #define SET_TICKS _IOW('T', 0, uint64_t)
-/* The real time that a thread gets to return from WAKE to its call, before a timer's signal arrives. */
+/* The real time that a thread gets to return from WAKE to its call, before a signal that the kernel sends. */
 #define SIGNAL_DELAY MILLISECOND
 
 enum kind { UNUSED, ALARM, TIMER_FILE, POSIX_TIMER };
@@ -20,6 +20,8 @@ static struct timer {
     intptr_t id;
     nanos offset; /* The clock's offset when the kernel's timer was set. */
     struct entry *entry; /* Null while the timer is disarmed. */
+    int signal; /* What a POSIX timer sends to the whole process, or zero. */
+    union sigval value;
 } timers[MAX_TIMERS];
 static atomic_flag is_locked;
 
@@ -129,8 +131,21 @@ static void restart(struct timer *timer, nanos left, nanos interval) {
     set_real(timer->kind, timer->id, 0, (struct itimerspec){to_timespec(interval), to_timespec(left)}, NULL);
 }
 
+/* A signal that arrives during WAKE's handler interrupts no system call, although programs rely on that.
+ * So the harness offers to send it when the thread sleeps again. Returns whether it will. */
+static bool accept_offer(const struct timer *timer, const ucontext_t *context) {
+    /* Only the kernel can count the overruns of a signal that is blocked. */
+    if (timer->kind != ALARM && !(timer->signal && is_handled(timer->signal, context))) return false;
+    int64_t state = ALARM_OFFER;
+    if (!atomic_compare_exchange_strong(&table->alarm, &state, ALARM_CLAIMED)) return false;
+    table->alarm_signal = timer->signal;
+    table->alarm_value = (intptr_t)timer->value.sival_ptr;
+    state = ALARM_CLAIMED;
+    return atomic_compare_exchange_strong(&table->alarm, &state, own_process());
+}
+
 /* Makes a timer fire after `left`, which is negative if it is overdue. */
-static void advance(struct timer *timer, nanos left, nanos interval) {
+static void advance(struct timer *timer, nanos left, nanos interval, const ucontext_t *context) {
     uint64_t ticks = 0;
     if (left < MICROSECOND) {
         ticks = interval ? 1 + (MICROSECOND - left) / interval : 1;
@@ -141,30 +156,27 @@ static void advance(struct timer *timer, nanos left, nanos interval) {
     restart(timer, left, interval);
     if (!ticks) return;
     if (timer->kind == TIMER_FILE && KERNEL(SYS_ioctl, timer->id, SET_TICKS, (long)&ticks) == 0) return;
-    /* A signal that arrives during WAKE's handler interrupts no system call, although programs rely on
-     * that. So the harness offers to send SIGALRM when the thread sleeps again. */
-    int64_t offer = ALARM_OFFER;
-    if (timer->kind == ALARM && atomic_compare_exchange_strong(&table->alarm, &offer, own_process())) return;
+    if (accept_offer(timer, context)) return;
     restart(timer, SIGNAL_DELAY, interval);
     table->busy_until = now() + 2 * SIGNAL_DELAY;
 }
 
-static void catch_up(struct timer *timer) {
+static void catch_up(struct timer *timer, const ucontext_t *context) {
     struct itimerspec value = {0};
     get_real(timer->kind, timer->id, &value);
     nanos left = to_nanos(&value.it_value);
     nanos skipped = table->offset - timer->offset;
-    if (left && skipped) advance(timer, left - skipped, to_nanos(&value.it_interval));
+    if (left && skipped) advance(timer, left - skipped, to_nanos(&value.it_interval), context);
     /* The harness lets short waits end late, and a long timer must not become one as it runs down. */
     nanos length = timer->entry->length;
     track(timer);
     if (timer->entry && left > skipped) timer->entry->length = length;
 }
 
-void update_timer(const struct entry *entry) {
+void update_timer(const struct entry *entry, const ucontext_t *context) {
     uint64_t mask = lock();
     for (struct timer *timer = timers; timer < timers + MAX_TIMERS; timer++)
-        if (timer->entry == entry) catch_up(timer);
+        if (timer->entry == entry) catch_up(timer, context);
     unlock(mask);
 }
 
@@ -222,7 +234,11 @@ int timer_create(clockid_t clock, struct sigevent *event, timer_t *id) {
     int result = NEXT(timer_create)(clock, event, id);
     if (result != 0 || !table || counts_cpu(clock)) return result;
     uint64_t mask = lock();
-    add(POSIX_TIMER, (intptr_t)*id);
+    struct timer *timer = add(POSIX_TIMER, (intptr_t)*id);
+    if (timer && (!event || event->sigev_notify == SIGEV_SIGNAL)) {
+        timer->signal = event ? event->sigev_signo : SIGALRM;
+        timer->value = event ? event->sigev_value : (union sigval){.sival_ptr = *id};
+    }
     unlock(mask);
     return result;
 }

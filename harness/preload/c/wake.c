@@ -3,7 +3,6 @@
 
 #include <execinfo.h>
 #include <pthread.h>
-#include <ucontext.h>
 
 #pragma weak backtrace
 
@@ -164,14 +163,16 @@ static handler *handler_of(int signal) {
     return (void *)action.handler == (void *)SIG_IGN ? NULL : action.handler;
 }
 
+bool is_handled(int signal, const ucontext_t *context) {
+    return signal != WAKE && !sigismember(&context->uc_sigmask, signal) && handler_of(signal);
+}
+
 /* Returns whether one of the program's handlers will run as soon as ours returns. */
 static bool is_handler_due(const ucontext_t *context) {
     uint64_t pending = 0;
     KERNEL(SYS_rt_sigpending, (long)&pending, sizeof pending);
-    for (int signal = 1; signal < NSIG; signal++) {
-        if (signal == WAKE || !(pending & BIT(signal))) continue;
-        if (!sigismember(&context->uc_sigmask, signal) && handler_of(signal)) return true;
-    }
+    for (int signal = 1; signal < NSIG; signal++)
+        if ((pending & BIT(signal)) && is_handled(signal, context)) return true;
     return false;
 }
 
@@ -187,7 +188,7 @@ static void on_wake(int signal, siginfo_t *info, void *untyped_context) {
     int saved = errno;
     update_real_time();
     unsigned index = info->si_value.sival_int;
-    if (index < CAPACITY && table->entries[index].is_timer) update_timer(&table->entries[index]);
+    if (index < CAPACITY && table->entries[index].is_timer) update_timer(&table->entries[index], context);
     /* If one of the program's signals has come just before or after this one, it must get its EINTR. */
     if (SYSCALL_RESULT(context) == -EINTR && !is_handler_due(context)) was_woken = 1;
     errno = saved;

@@ -115,6 +115,23 @@ static void interrupts_read(void) {
     show_duration(start, unit);
 }
 
+static siginfo_t received;
+
+static void keep_info(int signal, siginfo_t *info, void *context) { received = *info; }
+
+static void sends_its_value(void) {
+    create();
+    sigaction(SIGRTMIN, &(struct sigaction){.sa_sigaction = keep_info, .sa_flags = SA_SIGINFO}, NULL);
+    struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGRTMIN, .sigev_value.sival_ptr = &timer};
+    SHOW(timer_create(CLOCK_MONOTONIC, &event, &timer));
+    set(0, unit, 5 * unit);
+    SHOW(pause());
+    show_duration(start, unit);
+    SHOW(received.si_signo == SIGRTMIN);
+    SHOW(received.si_code);
+    SHOW(received.si_value.sival_ptr == &timer);
+}
+
 static void keeps_unread_ticks(void) {
     create();
     set(0, unit, unit);
@@ -179,6 +196,7 @@ void check_timers(void) {
     check("setitimer", "survives exec", survives_exec);
     check("alarm ualarm", "results", rounds);
     kind = POSIX_TIMER;
+    check("timer_create", "sends its value", sends_its_value);
     check("timer_create", "starts a thread", starts_thread);
     check("timer_create", "CPU time", counts_only_cpu);
 }
