@@ -14,7 +14,7 @@ use super::problem::{Exception, Normal, Problem, Symptom, combine};
 use super::recording::{Failure, Form, Observation, Recording, Subject};
 use super::run::{Call, Cut, Direction, Order, Prologue, Run, Script};
 use crate::behavior::baseline::uncompared;
-use crate::compare::{DeviationKind, FileBookkeeping, Filter, References, State};
+use crate::compare::{FileBookkeeping, Filter, References, State};
 use crate::model::health::workers;
 use crate::recording::control::FirstControls;
 
@@ -71,8 +71,7 @@ impl Outcome {
         let mut calls = run.calls.iter();
         let is_repeated =
             calls.any(|(version, one)| *version == New && *one.call.normalized == lost.call);
-        let mut symptoms = self.problems.iter().map(|problem| problem.symptom);
-        let has_duplicate = symptoms.any(|symptom| symptom == Symptom::State(DeviationKind::Extra));
+        let has_duplicate = self.problems.iter().any(Problem::is_duplicate);
         is_repeated && run.is_key_refused && self.keys.len() == 1 && !has_duplicate
     }
 

@@ -62,6 +62,8 @@ pub(super) struct Problem {
     pub(super) symptom: Symptom,
     /// The queue, record or field, if there is one.
     pub(super) address: String,
+    /// The kind of store that has the record or field.
+    store: Option<StoreKind>,
     pub(super) amount: usize,
     pub(super) text: String,
 }
@@ -71,9 +73,15 @@ impl Problem {
         Self {
             symptom,
             address: address.to_owned(),
+            store: None,
             amount: 1,
             text: text.into(),
         }
+    }
+
+    /// Returns whether work was done twice. An extra key does not show that, because a library keeps a failed job in keys.
+    pub(super) fn is_duplicate(&self) -> bool {
+        self.symptom == Symptom::State(DeviationKind::Extra) && self.store != Some(StoreKind::Keys)
     }
 
     pub(super) fn is_among(&self, others: &[Self]) -> bool {
@@ -246,6 +254,7 @@ pub(super) fn combine(mut problems: Vec<Problem>, mut deviations: Vec<Deviation>
     problems.extend(deviations.into_iter().map(|deviation| Problem {
         symptom: Symptom::State(deviation.kind),
         address: deviation.address,
+        store: Some(deviation.store),
         amount: deviation.amount,
         text: deviation.text,
     }));

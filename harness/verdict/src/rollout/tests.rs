@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::UNIX_EPOCH;
 
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_manifest::Version::{self, New, Old};
@@ -14,14 +14,17 @@ use crate::for_tests::{call, manifest, receive};
 use crate::model::health::StackTrace;
 use crate::recording::control::FirstControls;
 
-fn state(mails: usize) -> State {
+fn requests(mails: usize) -> Store {
     let mail = |_| Record::new([("method", "POST".into()), ("path", "/mails".into())]);
-    let store = Store::new(
+    Store::new(
         StoreKind::Requests,
         "partner".to_owned(),
         (0..mails).map(mail).collect(),
-    );
-    State::new(vec![store], SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH)
+    )
+}
+
+fn state(mails: usize) -> State {
+    State::new(vec![requests(mails)], UNIX_EPOCH, UNIX_EPOCH)
 }
 
 /// The worker of the `version` receives the job, and sends this many `mails`.
@@ -377,6 +380,43 @@ fn new_content_for_an_old_idempotency_key_is_a_warning() {
             ],
         );
         assert_eq!(rollout.verdicts(), [verdict]);
+    }
+}
+
+#[test]
+fn the_keys_of_a_job_that_failed_on_its_idempotency_key_are_no_duplicate() {
+    let attempt = |version| {
+        let mut post = call("POST /mails", 2);
+        post.is_durable = true;
+        vec![(version, receive(1)), (version, post)]
+    };
+    for (mails, verdict) in [(1, Exit::Passed), (2, Exit::Failed)] {
+        let reference = Observation {
+            calls: attempt(Old),
+            ..sends(Old, 1)
+        };
+        let failed_job = Record::new([
+            ("key", "jobs:failed".into()),
+            ("type", "list".into()),
+            ("value", "mail".into()),
+        ]);
+        let keys = Store::new(StoreKind::Keys, "redis".to_owned(), vec![failed_job]);
+        let stores = vec![requests(mails), keys];
+        let retry = Observation {
+            state: Some(State::new(stores, UNIX_EPOCH, UNIX_EPOCH)),
+            calls: [attempt(New), attempt(New)].concat(),
+            keys: vec!["mail-1".to_owned(); 3],
+            is_key_refused: true,
+            ..raises(New, "MailError: cannot send")
+        };
+        let rollout = action(
+            false,
+            &[
+                (Script::Reference(Old), reference),
+                (Script::OldMessage, retry),
+            ],
+        );
+        assert_eq!(rollout.verdicts(), [verdict], "{mails} mails");
     }
 }
 
