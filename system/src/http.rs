@@ -23,6 +23,10 @@ pub(crate) fn uses_tls(url: &Url) -> bool {
 /// `timeout`. It trusts the system's root certificates, or those in `SSL_CERT_FILE`.
 pub(crate) fn client(urls: &[&Url], timeout: Duration) -> ClientBuilder {
     // `reqwest` needs a default provider. This fails only if one is already installed.
+    #[expect(
+        deprecated,
+        reason = "the alternative to `ring` takes minutes to build"
+    )]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let builder = ClientBuilder::new()
         .no_proxy()

@@ -64,7 +64,9 @@ impl Vdso {
         let auxiliary = fs::read(format!("/proc/{process}/auxv"))?;
         let (words, _) = auxiliary.as_chunks::<8>();
         let entry = words
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .find(|entry| u64::from_ne_bytes(entry[0]) == AT_SYSINFO_EHDR);
         let start = u64::from_ne_bytes(entry.ok_or(io::ErrorKind::Unsupported)?[1]);
         let memory = File::options()

@@ -281,9 +281,7 @@ impl Servers {
             resources: &self.context,
             name,
             rehearsal: request.map(|request| request.number),
-            time: request
-                .map(|request| request.time.clone())
-                .unwrap_or_default(),
+            time: request.map_or_default(|request| request.time.clone()),
             progress: Arc::new(|_| {}),
         }
     }

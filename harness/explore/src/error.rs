@@ -19,7 +19,7 @@ pub enum ExploreError {
     #[error(transparent)]
     Judge(#[from] JudgeError),
     /// The harness refused a connection or a write in a control run. `error` says how the runs ended, if they failed.
-    #[error("{}{}", refusals.join("\n"), error.as_ref().map(|error| format!("\n{error}")).unwrap_or_default())]
+    #[error("{}{}", refusals.join("\n"), error.as_ref().map_or_default(|error| format!("\n{error}")))]
     Refused {
         refusals: Vec<String>,
         error: Option<String>,

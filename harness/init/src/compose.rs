@@ -373,7 +373,7 @@ fn apply_other_keys(service: &mut Service, keys: &Value, directory: &Path) {
     service.profiles.extend(strings(&keys["profiles"]));
     if let Some(check) = keys.get("healthcheck") {
         let test = strings(&check["test"]).join(" ");
-        service.health = Some(test).filter(|_| check["disable"] != true);
+        service.health = (check["disable"] != true).then_some(test);
     }
     let replicas = keys.pointer("/deploy/replicas").or(keys.get("scale"));
     let replicas = replicas.and_then(|count| scalar(count).parse().ok());

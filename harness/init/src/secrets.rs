@@ -32,7 +32,7 @@ struct Secret {
 
 impl Secret {
     fn new(name: &str, value: &str, file: Option<&str>) -> Self {
-        let source = file.map(|file| format!("@{file}")).unwrap_or_default();
+        let source = file.map_or_default(|file| format!("@{file}"));
         Self {
             name: name.to_owned(),
             value: literal(value),

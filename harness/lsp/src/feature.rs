@@ -31,7 +31,7 @@ pub(crate) fn problems(text: &str, library: Option<&Library>) -> Vec<Problem> {
         (Ok(_), None) => Vec::new(),
         (Ok(feature), Some(library)) => {
             let plan = Plan::new(&feature.scenarios, library, 0);
-            plan.err().map(|error| error.problems).unwrap_or_default()
+            plan.err().map_or_default(|error| error.problems)
         }
     }
 }

@@ -150,10 +150,7 @@ impl Server {
         let library = self.library(uri);
         let problems = feature::problems(&text, library.as_deref().ok());
         let problems = problems.iter().map(|problem| {
-            let help = problem
-                .help()
-                .map(|help| format!("\n{help}"))
-                .unwrap_or_default();
+            let help = problem.help().map_or_default(|help| format!("\n{help}"));
             diagnostic(&problem.span, ERROR, format!("{problem}{help}"))
         });
         let unchecked = library.err().map(|error| {

@@ -14,6 +14,10 @@ pub fn http_client() -> reqwest::ClientBuilder {
 }
 
 #[cfg(feature = "rustls-no-provider")]
+#[expect(
+    deprecated,
+    reason = "the alternative to `ring` takes minutes to build"
+)]
 fn without_roots() -> rustls::ClientConfig {
     let provider = rustls::crypto::ring::default_provider();
     rustls::ClientConfig::builder_with_provider(provider.into())

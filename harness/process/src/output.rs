@@ -50,7 +50,7 @@ impl Logs {
     pub fn captured(&self) -> Vec<u8> {
         flush_log(&self.stdout);
         let raw = self.raw_stdout.as_ref();
-        raw.map(|raw| lock(raw).clone()).unwrap_or_default()
+        raw.map_or_default(|raw| lock(raw).clone())
     }
 
     /// Returns the distinct log paths.

@@ -142,8 +142,8 @@ fn parse_ip(text: &str) -> Option<IpAddr> {
         return Some(IpAddr::V4(Ipv4Addr::from(word(0)?.to_ne_bytes())));
     }
     let mut bytes = [0; 16];
-    for (part, at) in bytes.chunks_exact_mut(4).zip([0, 8, 16, 24]) {
-        part.copy_from_slice(&word(at)?.to_ne_bytes());
+    for (part, at) in bytes.as_chunks_mut::<4>().0.iter_mut().zip([0, 8, 16, 24]) {
+        *part = word(at)?.to_ne_bytes();
     }
     Some(IpAddr::V6(Ipv6Addr::from(bytes)))
 }

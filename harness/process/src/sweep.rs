@@ -123,8 +123,7 @@ fn run_id(directory: &Path) -> RunId {
     RunId::new(
         directory
             .file_name()
-            .map(|name| name.to_string_lossy().into_owned())
-            .unwrap_or_default(),
+            .map_or_default(|name| name.to_string_lossy().into_owned()),
     )
 }
 

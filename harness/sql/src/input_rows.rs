@@ -117,7 +117,7 @@ fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
 /// example, in `values ($1, $2), ($3, $4)`, the second row stores `$3` at position 1.
 fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
     let cell_texts = |cell: &Cell| match cell {
-        Cell::Parameter(number) => bind(statement, *number).map(texts).unwrap_or_default(),
+        Cell::Parameter(number) => bind(statement, *number).map_or_default(texts),
         Cell::Literal(text) => parts(text),
         Cell::Other => Vec::new(),
     };
@@ -138,7 +138,7 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
                     _ if statement.binds.is_empty() => column + 1,
                     _ => continue,
                 };
-                let texts = tuple.get(column).map(cell_texts).unwrap_or_default();
+                let texts = tuple.get(column).map_or_default(cell_texts);
                 by_position.insert(position, texts);
             }
             // Bind values outside the `VALUES` list belong to every row. In addition, store this

@@ -123,7 +123,7 @@ fn stage_hits(
     let mut subjects: Vec<Subject> = Vec::new();
     for operation in request.matching_operations(action, queue.as_deref()) {
         let item = item(operation, reply);
-        let captured = item.map(|item| item.capture(stage)).unwrap_or_default();
+        let captured = item.map_or_default(|item| item.capture(stage));
         let ids = ids(context.manifest, context.dependency, item);
         match subjects.first_mut() {
             // If the pattern matches `tx.commit` itself, the whole transaction reaches the stage
@@ -159,6 +159,5 @@ fn item<'c>(operation: &'c Operation, reply: Option<&'c Reply>) -> Option<&'c It
 }
 
 fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) -> Vec<IdCandidate> {
-    item.map(|item| item.ids(manifest, dependency))
-        .unwrap_or_default()
+    item.map_or_default(|item| item.ids(manifest, dependency))
 }

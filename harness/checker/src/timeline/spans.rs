@@ -377,7 +377,7 @@ impl SpanBuilder<'_, '_> {
         let lane = self.lanes.index_of(LaneKind::Queue, &name);
         let text = format!("waiting in {name}");
         let key = Key::Waiting(message_id.clone());
-        let messages = message.map(std::slice::from_ref).unwrap_or_default();
+        let messages = message.map_or_default(std::slice::from_ref);
         self.begin(
             key,
             lane,

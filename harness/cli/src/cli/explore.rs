@@ -295,10 +295,7 @@ fn run_tests(
             )
             .ok()
         });
-        Ok((
-            exploration,
-            repeated.map(|again| again.outcomes).unwrap_or_default(),
-        ))
+        Ok((exploration, repeated.map_or_default(|again| again.outcomes)))
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
 }

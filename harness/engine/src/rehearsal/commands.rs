@@ -167,7 +167,7 @@ impl Commands {
             ..ContainerSettings::default()
         };
         let settings =
-            Some(settings).filter(|_| purpose == Purpose::Operating || command.image.is_some());
+            (purpose == Purpose::Operating || command.image.is_some()).then_some(settings);
         let deadline = Instant::now() + timeout;
         let (outcome, code) = self
             .run_once(&incarnation, settings, spec, wiring, timeout)

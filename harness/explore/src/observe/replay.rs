@@ -86,9 +86,8 @@ pub fn replay(
         .as_mut()
         .and_then(|saved| saved.load(&kinds, Replays::parse).ok()?);
     let is_edited = earlier.as_ref().is_none_or(|earlier| earlier.is_edited);
-    let (mut all, reused) = earlier
-        .map(|earlier| (earlier.results, earlier.reuse.kinds))
-        .unwrap_or_default();
+    let (mut all, reused) =
+        earlier.map_or_default(|earlier| (earlier.results, earlier.reuse.kinds));
     let is_reused = |name: &String| reused.contains(&Some(name.clone()));
     all.replays.retain(|replay| is_reused(&replay.name));
     for replay in &all.replays {

@@ -268,7 +268,7 @@ impl Saved {
         let is_own = loaded
             .as_ref()
             .is_some_and(|(entry, _)| *entry == self.entry);
-        let mut batches = loaded.map(|(_, batches)| batches).unwrap_or_default();
+        let mut batches = loaded.map_or_default(|(_, batches)| batches);
         if self.logs.has_started() {
             for batch in &mut batches {
                 let workloads = &mut batch.workloads;

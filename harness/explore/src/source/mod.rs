@@ -138,7 +138,7 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
                 return library(call, flow, files, is_complete);
             }
             (false, _) => distinguishing_frame(call, &all).cloned(),
-            (true, Some(frame)) if !lasting.contains(&frame) => Some(frame).filter(|_| is_first),
+            (true, Some(frame)) if !lasting.contains(&frame) => is_first.then_some(frame),
             (true, origin) => {
                 let is_complete = origin.is_some() || call.stack.origin.is_none();
                 return library(call, flow, files, is_complete);

@@ -737,9 +737,7 @@ impl FaultPhase<'_> {
     ) -> bool {
         let deployment = self.deployment;
         let is_through = || {
-            let refused = refusal
-                .map(|fault| deployment.rehearsal().hits(fault))
-                .unwrap_or_default();
+            let refused = refusal.map_or_default(|fault| deployment.rehearsal().hits(fault));
             deployment
                 .calls()
                 .answered

@@ -391,7 +391,7 @@ impl<W> Step<W> {
         self.signatures.push(F::signature());
         self.check = Some(Box::new(move |inputs| {
             let error = check.read(&context, inputs).err();
-            error.map(Into::into).unwrap_or_default()
+            error.map_or_default(Into::into)
         }));
         self
     }

@@ -54,7 +54,7 @@ pub(super) fn capture_panics<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
 
 /// Removes and returns the panics that have been captured on this thread so far.
 pub(super) fn panics() -> Vec<String> {
-    PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default())
+    PANICS.with_borrow_mut(|panics| panics.as_mut().map_or_default(std::mem::take))
 }
 
 /// Returns the message and location of a panic in the user's own code. Call this from a step that

@@ -56,9 +56,7 @@ pub(super) fn describe_unsupported(sightings: &BTreeSet<Sighting>) -> Vec<String
         Some(format!(
             "`{role}` connects to {address}{}, whose protocol has no proxy; run that server as a \
              process (see {OTHER_BROKERS}), or list the address under `network.allow`",
-            server
-                .map(|server| format!(", probably {server}"))
-                .unwrap_or_default()
+            server.map_or_default(|server| format!(", probably {server}"))
         ))
     };
     sightings.iter().filter_map(describe).collect()

@@ -30,9 +30,7 @@ pub struct ManifestProblem {
 impl ManifestErrorKind {
     /// Returns a hint on how to fix the error.
     pub fn help(&self) -> String {
-        miette::Diagnostic::help(self)
-            .map(|help| help.to_string())
-            .unwrap_or_default()
+        miette::Diagnostic::help(self).map_or_default(|help| help.to_string())
     }
 }
 

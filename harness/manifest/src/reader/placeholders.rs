@@ -156,8 +156,7 @@ impl Placeholders {
             }
             let grammar = dependency.protocol.map(Protocol::syntax);
             let (extra_parts, queue_parts) = grammar
-                .map(|grammar| (grammar.placeholders, grammar.queue_placeholders))
-                .unwrap_or_default();
+                .map_or_default(|grammar| (grammar.placeholders, grammar.queue_placeholders));
             let parts = ["url", "host", "port"].iter().chain(extra_parts);
             let entries = parts.map(|part| format!("{name}.{part}"));
             self.known.extend(entries);

@@ -108,7 +108,7 @@ pub struct Expectation {
 impl Expectation {
     /// Returns whether an observed value meets the expectation.
     pub fn is_met_by(&self, value: Option<&str>) -> bool {
-        let value = value.map(str::trim).unwrap_or_default();
+        let value = value.map_or_default(str::trim);
         match &self.expected {
             Some(expected) => value == expected,
             None => !value.is_empty(),

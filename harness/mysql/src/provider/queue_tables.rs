@@ -189,7 +189,7 @@ impl QueueTables for MySqlTables {
                 .ok_or_else(no_id)?;
             client.query("commit").await?;
             self.pool.give_back(client);
-            Ok((id, scanned.first().map(parse_scan).unwrap_or_default()))
+            Ok((id, scanned.first().map_or_default(parse_scan)))
         })
     }
 

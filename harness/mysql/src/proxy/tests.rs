@@ -87,15 +87,15 @@ fn a_commit_after_a_failed_statement_keeps_the_rest() {
 fn a_call_whose_effect_the_flags_hide_is_in_doubt() {
     let shared = shared();
     let may_write = |sql| run(&mut in_transaction(&shared), sql, OPEN, false).may_have_written();
-    assert!(
+    assert_eq!(
         [
             "call pay(1)",
             "xa commit 'a'",
             "execute pay",
             "select 1; update a set b = 1"
         ]
-        .map(may_write)
-            == [true; 4]
+        .map(may_write),
+        [true; 4]
     );
     assert!(!may_write("update a set b = 1"));
     may_write("create table b (c int) engine = MyISAM");

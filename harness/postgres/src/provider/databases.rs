@@ -73,7 +73,7 @@ async fn start(
     let search = Search::from_variables(context.resources.registry.environment());
     let library = context.resources.library.as_ref();
     let options = ServerOptions {
-        variables: library.map(Library::database_variables).unwrap_or_default(),
+        variables: library.map_or_default(Library::database_variables),
         saved: saved.map(Path::to_owned),
         ..ServerOptions::new(search, context.log_path("postgres"))
     };

@@ -471,11 +471,8 @@ impl<'a> Table<'a> {
         Store {
             kind: StoreKind::Table,
             name: name.to_owned(),
-            key: self.root.map(|root| root.key.clone()).unwrap_or_default(),
-            columns: self
-                .root
-                .map(|root| root.columns.clone())
-                .unwrap_or_default(),
+            key: self.root.map_or_default(|root| root.key.clone()),
+            columns: self.root.map_or_default(|root| root.columns.clone()),
             records,
             removed: removed.map(|json| json::record(json)).collect(),
         }

@@ -269,7 +269,7 @@ async fn create_volumes(
     engine: &Engine,
     options: &ContainerOptions,
 ) -> Result<Vec<(String, String)>, EngineError> {
-    let image = engine.docker().inspect_image(options.image.name()).await;
+    let image = engine.inspect_image(options.image.name()).await;
     let image = image.map_err(engine.request_error("inspect an image"))?;
     let paths = image
         .config

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use testcontainers::bollard::errors::Error as ApiError;
+use testcontainers::bollard::models::ImageInspect;
+use testcontainers::bollard::query_parameters::InspectImageOptions;
 use testcontainers::bollard::{ClientVersion, Docker};
 use testcontainers::core::client::docker_client_instance;
 use testcontainers::runners::AsyncRunner as _;
@@ -94,9 +96,15 @@ impl Engine {
     /// # Errors
     /// Fails if the engine lacks that image.
     pub async fn image_id(&self, name: &str) -> Result<String, EngineError> {
-        let image = self.docker().inspect_image(name).await;
+        let image = self.inspect_image(name).await;
         let image = image.map_err(self.request_error("inspect an image"))?;
         Ok(image.id.unwrap_or_else(|| name.to_owned()))
+    }
+
+    pub(super) async fn inspect_image(&self, name: &str) -> Result<ImageInspect, ApiError> {
+        self.docker
+            .inspect_image(name, None::<InspectImageOptions>)
+            .await
     }
 
     pub(super) fn docker(&self) -> &Docker {

@@ -69,7 +69,7 @@ impl Image {
         engine: &Engine,
         progress: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<(), EngineError> {
-        match engine.docker().inspect_image(self.name()).await {
+        match engine.inspect_image(self.name()).await {
             Ok(image) if !self.has_stale_labels(&image) => return Ok(()),
             Ok(_) => {}
             Err(error) if is_missing(&error) => {}

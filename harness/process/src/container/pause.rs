@@ -176,7 +176,8 @@ impl PausePool {
             .docker()
             .start_container(&endpoint.container, None::<StartContainerOptions>)
             .await
-            .map_err(engine.request_error(START_ACTION))
+            .map_err(engine.request_error(START_ACTION))?;
+        Ok(())
     }
 
     fn addresses(&self) -> MutexGuard<'_, AddressPool> {

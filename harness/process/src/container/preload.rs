@@ -72,7 +72,7 @@ pub(super) async fn keep_defaults(
     environment: &mut Variables,
 ) {
     // If this fails, the start of the container fails too and reports the cause.
-    let inspected = engine.docker().inspect_image(image).await.ok();
+    let inspected = engine.inspect_image(image).await.ok();
     let defaults = inspected.and_then(|inspected| inspected.config?.env);
     let directory = library.parent().unwrap_or(library).to_string_lossy();
     prepend_defaults(&defaults.unwrap_or_default(), &directory, environment);

@@ -29,8 +29,7 @@ pub fn lookup<'a>(
     match selector {
         Selector::Body(pipeline) => decoding::read(&request.body, pipeline),
         Selector::Header(name, pipeline) => lookup_header(&request.headers, name)
-            .map(|value| decoding::read_text(value, pipeline))
-            .unwrap_or_default(),
+            .map_or_default(|value| decoding::read_text(value, pipeline)),
         Selector::Attribute(..) | Selector::Key(_) => Vec::new(),
         Selector::Path(pattern) if pattern.starts_with('/') => {
             let captures = match_path(pattern, &request.path);

@@ -141,7 +141,7 @@ fn select(
     request: &HttpRequest,
 ) -> Vec<String> {
     let declared = manifest.dependencies.get(dependency);
-    let routes = declared.map(Dependency::routes).unwrap_or_default();
+    let routes = declared.map_or_default(Dependency::routes);
     let paths = routes.iter().map(|route| route.path.as_str());
     lookup(selector, request, paths)
 }

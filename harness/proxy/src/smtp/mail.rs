@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 #[cfg(feature = "smtp")]
-use mail_parser::{MessageParser, MessagePart, MimeHeaders as _};
+use mail_parser::{MessageParser, MessagePart, PartKind};
 use rehearsal_core::call::Payload;
 use rehearsal_core::catalog::Catalog;
 use rehearsal_core::footprint::Footprint;
@@ -57,9 +57,9 @@ impl Mail {
             mail.text = String::from_utf8_lossy(data).replace("\r\n", "\n");
             return mail;
         };
-        let content = |is_html: bool, part: &MessagePart<'_>| {
-            let text = part.text_contents();
-            let text = text.filter(|_| part.is_text_html() == is_html);
+        let content = |is_html: bool, part: MessagePart<'_>| {
+            let text = part.text();
+            let text = text.filter(|_| matches!(part.kind(), PartKind::Html) == is_html);
             text.map(|text| text.replace("\r\n", "\n"))
         };
         mail.from.extend(
@@ -68,15 +68,15 @@ impl Mail {
                 .and_then(|senders| senders.first()?.address()),
         );
         mail.subject.push_str(message.subject().unwrap_or_default());
-        let texts = message.text_bodies();
-        let pages = message.html_bodies();
+        let texts = message.text_body();
+        let pages = message.html_body();
         mail.text
             .extend(texts.filter_map(|part| content(false, part)));
         mail.html
             .extend(pages.filter_map(|part| content(true, part)));
         let attachments = message.attachments().map(|part| Attachment {
             name: part.attachment_name().unwrap_or_default().to_owned(),
-            digest: digest(part.contents()).unwrap_or_default(),
+            digest: digest(&*part.decoded()).unwrap_or_default(),
         });
         mail.attachments.extend(attachments);
         mail

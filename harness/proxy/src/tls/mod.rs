@@ -41,9 +41,11 @@ pub struct Tls {
     pub remote: Option<Arc<Remote>>,
 }
 
-// Later releases of rustls deprecate this provider, and a user's lockfile may select one. The
-// alternative needs a C library that takes minutes to build.
-#[allow(deprecated)]
+// This provider lacks post-quantum algorithms, which a rehearsal does not need.
+#[expect(
+    deprecated,
+    reason = "the alternative to `ring` takes minutes to build"
+)]
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -337,10 +337,7 @@ impl Command {
                 ..Part::default()
             }],
             "XADD" => vec![Part {
-                fields: self
-                    .xadd_entry()
-                    .map(|(_, fields)| fields)
-                    .unwrap_or_default(),
+                fields: self.xadd_entry().map_or_default(|(_, fields)| fields),
                 keys,
                 ..Part::default()
             }],
@@ -411,11 +408,7 @@ impl Command {
 
     /// Returns the elements that this command received, according to `reply`.
     pub(crate) fn received_elements(&self, reply: &RespValue) -> Vec<Element> {
-        let key = self
-            .keys()
-            .first()
-            .map(|key| (*key).clone())
-            .unwrap_or_default();
+        let key = self.keys().first().map_or_default(|key| (*key).clone());
         let to_element = |key: &Bytes, value: &RespValue| {
             Some(Element {
                 key: key.clone(),

@@ -49,10 +49,8 @@ impl Element {
 
 pub(super) fn pairs(items: impl Iterator<Item = Bytes>) -> Vec<(Bytes, Bytes)> {
     let items: Vec<Bytes> = items.collect();
-    let pairs = items.chunks_exact(2);
-    pairs
-        .map(|pair| (pair[0].clone(), pair[1].clone()))
-        .collect()
+    let (pairs, _) = items.as_chunks::<2>();
+    pairs.iter().cloned().map(Into::into).collect()
 }
 
 #[cfg(test)]

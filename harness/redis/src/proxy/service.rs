@@ -418,7 +418,7 @@ impl RedisService {
                     .await?;
                 let mut visible = 0;
                 let mut delayed = 0;
-                for pair in members.chunks_exact(2) {
+                for pair in members.as_chunks::<2>().0 {
                     let recurs = queue
                         .recurring
                         .as_ref()
@@ -473,14 +473,16 @@ impl RedisService {
                 .read_texts(&[b"ZRANGE", key, b"-100", b"-1", b"WITHSCORES"])
                 .await?;
             let due: Vec<i64> = view.with_undeclared(|keys| {
-                let due_in = |pair: &[Bytes]| keys.due_in(key, &pair[0], number(&pair[1])?);
-                members.chunks_exact(2).filter_map(due_in).collect()
+                let due_in =
+                    |[member, score]: &[Bytes; 2]| keys.due_in(key, member, number(score)?);
+                members.as_chunks().0.iter().filter_map(due_in).collect()
             });
             add(key, due.len(), due.iter().copied().min(), false);
             let presumed: Vec<i64> = view.with_undeclared(|keys| {
-                let due_in =
-                    |pair: &[Bytes]| keys.presumed_due_in(key, &pair[0], number(&pair[1])?);
-                members.chunks_exact(2).filter_map(due_in).collect()
+                let due_in = |[member, score]: &[Bytes; 2]| {
+                    keys.presumed_due_in(key, member, number(score)?)
+                };
+                members.as_chunks().0.iter().filter_map(due_in).collect()
             });
             add(key, presumed.len(), presumed.iter().copied().min(), true);
         }

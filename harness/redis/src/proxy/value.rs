@@ -277,8 +277,10 @@ impl RespValue {
             Self::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),
             _ => self
                 .items()
-                .chunks_exact(2)
-                .map(|pair| (&pair[0], &pair[1]))
+                .as_chunks()
+                .0
+                .iter()
+                .map(|[key, value]| (key, value))
                 .collect(),
         }
     }

@@ -262,7 +262,7 @@ impl Exploration {
             lines.extend(describe_errors(reports.errors()));
             Exit::HarnessError
         };
-        let findings = summary.map(Summary::into_findings).unwrap_or_default();
+        let findings = summary.map_or_default(Summary::into_findings);
         let explored = explored.map(|explored| (explored.outcomes, explored.plan.coverage));
         let (tests, coverage) = explored.unwrap_or_default();
         Self {

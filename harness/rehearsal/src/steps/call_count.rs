@@ -121,9 +121,7 @@ pub(super) fn counted_dependencies(
             .collect(),
         _ if expression.contains("{count}") => match argument("{stage}") {
             Some(stage) => vec![StageName::new(stage)],
-            None => argument("{total}")
-                .map(|name| total_stages(&name))
-                .unwrap_or_default(),
+            None => argument("{total}").map_or_default(|name| total_stages(&name)),
         },
         _ => Vec::new(),
     };

@@ -169,8 +169,7 @@ fn submission_error(
             "cannot submit {message}: {reason}{}",
             submit
                 .role()
-                .map(|role| rehearsal.observer().output_tail(role))
-                .unwrap_or_default()
+                .map_or_default(|role| rehearsal.observer().output_tail(role))
         ))
         .with_help("fix the command in `messages.submit`; it must succeed if no fault is injected"),
         RejectionCause::Manifest => StepError::invalid(format!(

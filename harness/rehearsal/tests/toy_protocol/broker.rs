@@ -235,9 +235,7 @@ impl Provider for BrokerProvider {
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
         // The external server of the other tests only stores IDs, so its queue stays empty.
         let broker = (request.server as &dyn Any).downcast_ref::<Broker>();
-        let queue = broker
-            .map(|broker| broker.queue.clone())
-            .unwrap_or_default();
+        let queue = broker.map_or_default(|broker| broker.queue.clone());
         Box::pin(async { Ok(Box::new(queue) as _) })
     }
 }

@@ -203,8 +203,7 @@ fn subjects(
         return reply
             .and_then(|body| body.get("Messages"))
             .and_then(Value::as_array)
-            .map(|messages| messages.iter().map(subject).collect())
-            .unwrap_or_default();
+            .map_or_default(|messages| messages.iter().map(subject).collect());
     }
     // Count only the batch entries that the reply lists as successful. An entry that a fault
     // removed from the batch never reached the server.

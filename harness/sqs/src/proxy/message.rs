@@ -31,11 +31,11 @@ pub(super) fn content(message: &Value) -> MessageContent {
 /// Returns the values that a selector finds in the body or attributes of an SQS message.
 pub(super) fn lookup_message(selector: &Selector, message: &Value) -> Vec<String> {
     match selector {
-        Selector::Body(pipeline) => message_body(message)
-            .map(|body| decoding::read(body.as_bytes(), pipeline))
-            .unwrap_or_default(),
-        Selector::Attribute(name, pipeline) => attribute(message, name)
-            .map(|(value, binary)| {
+        Selector::Body(pipeline) => {
+            message_body(message).map_or_default(|body| decoding::read(body.as_bytes(), pipeline))
+        }
+        Selector::Attribute(name, pipeline) => {
+            attribute(message, name).map_or_default(|(value, binary)| {
                 if binary {
                     decoding::read(
                         &decode_base64(value.as_bytes()).unwrap_or_default(),
@@ -45,7 +45,7 @@ pub(super) fn lookup_message(selector: &Selector, message: &Value) -> Vec<String
                     decoding::read_text(value, pipeline)
                 }
             })
-            .unwrap_or_default(),
+        }
         Selector::Header(..) | Selector::Path(_) | Selector::Key(_) => Vec::new(),
     }
 }

@@ -527,9 +527,7 @@ fn queue_bookkeeping(
                 .filter(|answered| answered.call.normalized.dependency == *name)
         };
         let library = libraries.iter().find(|(of, _)| of == name);
-        let mut own = library
-            .map(|(_, library)| library.bookkeeping())
-            .unwrap_or_default();
+        let mut own = library.map_or_default(|(_, library)| library.bookkeeping());
         let tables = dependency.config.get::<SqlConfig>().into_iter();
         for queue in tables.flat_map(|config| config.queues.values()) {
             let claimed =

@@ -424,7 +424,7 @@ fn address_of(item: &Item) -> String {
 }
 
 fn name_of(item: &Item) -> String {
-    let leaf = |name: &str| item.leaves.get(name).map(text).unwrap_or_default();
+    let leaf = |name: &str| item.leaves.get(name).map_or_default(text);
     let store = &item.store.name;
     let name = match item.store.kind {
         StoreKind::Requests => format!("`{} {}` to `{store}`", leaf("method"), leaf("path")),

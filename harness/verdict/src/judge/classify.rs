@@ -255,9 +255,7 @@ impl Assessment {
     /// Adds the reason that `work` is unfinished.
     fn add_limit(&mut self, mark: Mark, work: &str, timer: Option<&str>, wait: WaitLimit) {
         let WaitLimit { limit, advice } = wait;
-        let timer = timer
-            .map(|timer| format!(", and {timer}"))
-            .unwrap_or_default();
+        let timer = timer.map_or_default(|timer| format!(", and {timer}"));
         let text = format!("work is unfinished after {limit}: {work}{timer}\n{advice}");
         self.add(mark, ReasonId::UnfinishedWork, text);
     }

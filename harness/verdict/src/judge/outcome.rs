@@ -92,9 +92,7 @@ pub fn of_judgment(
         attempts: attempt.number,
         duration: Duration::ZERO,
         history: Some(result.history),
-        excerpt: failed_run
-            .map(|run| run.excerpt.clone())
-            .unwrap_or_default(),
+        excerpt: failed_run.map_or_default(|run| run.excerpt.clone()),
         is_cut_short: result.is_cut_short,
         awaited_sweeper: result.awaited_sweeper,
         sequence: result.sequence,

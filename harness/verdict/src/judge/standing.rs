@@ -69,8 +69,7 @@ impl Allowances<'_> {
         self.traces
             .as_ref()
             .filter(|_| is_handled)
-            .map(|traces| traces.take_from(comparison))
-            .unwrap_or_default()
+            .map_or_default(|traces| traces.take_from(comparison))
     }
 }
 

@@ -596,9 +596,7 @@ impl<'a> Judge<'a> {
 
     /// Returns the differences of `state`, including those in keys that expire.
     fn all_differences(&self, state: Option<&State>) -> Vec<Difference> {
-        let comparison = state
-            .map(|state| self.workload.compare(state))
-            .unwrap_or_default();
+        let comparison = state.map_or_default(|state| self.workload.compare(state));
         [comparison.differences, comparison.notes].concat()
     }
 

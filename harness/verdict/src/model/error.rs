@@ -36,7 +36,7 @@ pub enum JudgeError {
     #[error("the system is unstable even without faults; only one of the fault-free runs has:\n{}", .0.iter().take(10).map(|difference| format!("{}: {}", difference.store, difference.record)).collect::<Vec<_>>().join("\n"))]
     Unstable(Vec<Difference>),
     /// `explore.ignore` contains an unknown name.
-    #[error("`explore.ignore` contains `{name}`, which is not a known table, column, key, queue or service{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
+    #[error("`explore.ignore` contains `{name}`, which is not a known table, column, key, queue or service{}", .nearest.as_ref().map_or_default(|nearest| format!("; did you mean `{nearest}`?")))]
     UnknownIgnore {
         name: String,
         /// The closest known name.
@@ -45,7 +45,7 @@ pub enum JudgeError {
     /// An entry of `explore.periodic` names nothing that is submitted.
     #[error(
         "`explore.periodic` names `{name}`, which is neither a kind of message nor a known job{}",
-        .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default()
+        .nearest.as_ref().map_or_default(|nearest| format!("; did you mean `{nearest}`?"))
     )]
     UnknownPeriodic {
         name: String,

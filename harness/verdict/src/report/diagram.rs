@@ -66,8 +66,7 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
     let race = Race::new(flow, example).filter(|_| example.test.fault == FaultKind::Race);
     let conflicts = race
         .as_ref()
-        .map(|race| race.conflicts().concat())
-        .unwrap_or_default();
+        .map_or_default(|race| race.conflicts().concat());
     let hold = race
         .as_ref()
         .and_then(|race| hold(&example.sequence, race.held));
@@ -174,9 +173,7 @@ fn arrow(
         std::mem::swap(&mut from, &mut to);
     }
     let name = purpose.unwrap_or_else(|| short_name(call))
-        + &source
-            .map(|source| format!(", {}", source.label()))
-            .unwrap_or_default();
+        + &source.map_or_default(|source| format!(", {}", source.label()));
     let kind = mark.map_or(EventKind::Call, |_| EventKind::MarkedCall);
     let text = mark.map(|mark| format!("{name} ({mark})")).unwrap_or(name);
     Row {

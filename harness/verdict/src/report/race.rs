@@ -379,9 +379,7 @@ mod tests {
         let cause = Race::new(flow, outcome)
             .unwrap()
             .cause(&[&outcome.differences[0]]);
-        cause
-            .map(|(shape, call)| format!("{} {}", shape.id(), call.call))
-            .unwrap_or_default()
+        cause.map_or_default(|(shape, call)| format!("{} {}", shape.id(), call.call))
     }
 
     #[test]

@@ -113,7 +113,7 @@ pub(super) fn excuse(report: &FindingReport) -> String {
         .iter()
         .find(|fact| ["why", "reason"].contains(&fact.label.as_str()));
     let line = fact.and_then(|fact| fact.text.lines().next());
-    line.map(|line| format!(": {line}")).unwrap_or_default()
+    line.map_or_default(|line| format!(": {line}"))
 }
 
 /// Returns one line with the `omissions`, which says where to find all details.

@@ -325,7 +325,7 @@ impl<'a> Judge<'a> {
         if let Some(old) = old {
             let mut cuts = self.handovers(old);
             // Only the state shows a repeated request.
-            cuts.extend(new.map(|_| self.lost_replies(old)).unwrap_or_default());
+            cuts.extend(new.map_or_default(|_| self.lost_replies(old)));
             self.judge_with_cuts(Script::OldMessage, &cuts);
         }
         if old.is_some() && self.migrates {

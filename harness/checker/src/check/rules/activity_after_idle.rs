@@ -89,7 +89,7 @@ fn is_deleted_by(account: &Account, role: &RoleName) -> bool {
 }
 
 fn message_name(message: Option<&rehearsal_core::ids::MessageName>) -> String {
-    message.map(ToString::to_string).unwrap_or_default()
+    message.map_or_default(ToString::to_string)
 }
 
 #[cfg(test)]

@@ -90,7 +90,7 @@ impl<'a> ProgressPrinter<'a> {
                 self.plan = plan.clone();
                 self.update_bar(done, selected - reused, String::new());
                 let coverage = &plan.coverage;
-                let reuse = Some(&coverage.reuse).filter(|_| coverage.jobs.is_selection);
+                let reuse = coverage.jobs.is_selection.then_some(&coverage.reuse);
                 let mut text = self.describe_reuse(reuse);
                 if reused < selected || reused == 0 {
                     text += &describe_plan(plan, selected, done, duration);

@@ -210,7 +210,7 @@ impl CallRecorder {
             content: self
                 .shared
                 .history()
-                .content(&response.map(ProtocolResponse::content).unwrap_or_default()),
+                .content(&response.map_or_default(ProtocolResponse::content)),
         });
         self.record_error(call, reply);
         let mut orphans = Vec::new();

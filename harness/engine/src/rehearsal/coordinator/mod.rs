@@ -274,7 +274,12 @@ impl Coordinator {
             // The message may have left its queue, so nothing else shows that work is pending.
             let _held = HeldGuard::new(&self.0.shared, call, Side::After);
             // A Kafka client commits on a timer, long after its job has ended.
-            let owner = Some(process).filter(|_| call.request.inner().partition().is_none());
+            let owner = call
+                .request
+                .inner()
+                .partition()
+                .is_none()
+                .then_some(process);
             let in_flight = || {
                 let deliveries = self.0.shared.state().journal.in_flight(owner);
                 deliveries.iter().map(|delivery| delivery.call).collect()

@@ -93,7 +93,7 @@ pub enum EnvironmentError {
         source: UnknownPlaceholder,
     },
     /// A `prepare` command was refused an address, a call or a write. `error` says how it ended, if it failed.
-    #[error("{refusals}{}", error.as_ref().map(|error| format!("\n{error}")).unwrap_or_default())]
+    #[error("{refusals}{}", error.as_ref().map_or_default(|error| format!("\n{error}")))]
     Refused {
         refusals: String,
         error: Option<Box<Self>>,

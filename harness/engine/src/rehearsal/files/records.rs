@@ -216,7 +216,7 @@ fn appended_lines(before: &Path, after: &Path) -> Option<Vec<String>> {
     let mut last = None;
     while let length @ 1.. = before.read(expected).ok()? {
         after.read_exact(&mut found[..length]).ok()?;
-        last = Some(expected[length - 1]).filter(|_| expected[..length] == found[..length]);
+        last = (expected[..length] == found[..length]).then_some(expected[length - 1]);
         last?;
     }
     let end = io::read_to_string(after).ok()?;

@@ -625,8 +625,7 @@ impl Redirects {
         let writes = self
             .recorder
             .as_ref()
-            .map(|recorder| recorder.read(process))
-            .unwrap_or_default();
+            .map_or_default(|recorder| recorder.read(process));
         calls
             .iter()
             .map(|(call, position)| (*call, writes.stacks_at(position)))

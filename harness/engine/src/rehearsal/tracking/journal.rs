@@ -71,7 +71,7 @@ impl Journal {
     pub(crate) fn in_flight(&self, owner: Option<&Incarnation>) -> Vec<Delivery> {
         let deliveries_of =
             |owner| self.deliveries(|all| all.unsettled_by_owner(owner).cloned().collect());
-        owner.map(deliveries_of).unwrap_or_default()
+        owner.map_or_default(deliveries_of)
     }
 
     /// Returns the message that `caller` has in flight, if `caller` has exactly one delivery.
@@ -90,7 +90,7 @@ impl Journal {
     pub(crate) fn peek_in_flight(&self, caller: &Caller) -> Vec<Delivery> {
         let deliveries_of =
             |owner| self.deliveries(|all| all.unsettled_by_owner(owner).take(2).cloned().collect());
-        caller.incarnation().map(deliveries_of).unwrap_or_default()
+        caller.incarnation().map_or_default(deliveries_of)
     }
 
     /// Returns the messages that `caller` may have in flight. An unmatched delivery could be any

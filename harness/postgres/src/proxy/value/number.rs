@@ -69,8 +69,10 @@ fn format_shortest(
 /// 10000, called groups here. The first group has the place value 10000^`weight`.
 pub(super) fn numeric(bytes: &[u8]) -> Option<String> {
     let words: Vec<u16> = bytes
-        .chunks_exact(2)
-        .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
+        .as_chunks()
+        .0
+        .iter()
+        .map(|pair| u16::from_be_bytes(*pair))
         .collect();
     // The header has four words. `sign` also encodes the special values, and `scale` is the number
     // of decimal digits to print after the point.

@@ -51,7 +51,7 @@ const LARGE_COPY_LEN: usize = 24 << 20;
 /// Builds rows of `width` bytes, then splits the data into frames of `length` bytes. A frame can
 /// end in the middle of a row.
 fn rows(width: usize, length: usize) -> Vec<u8> {
-    let row: Vec<u8> = (1..width).map(|_| b'x').chain([b'\n']).collect();
+    let row: Vec<u8> = (1..width).map(|_| b'x').chain(*b"\n").collect();
     let text: Vec<u8> = row
         .iter()
         .copied()

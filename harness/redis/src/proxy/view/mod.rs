@@ -871,10 +871,8 @@ impl QueueView {
                     Some(part) => part.texts.clone(),
                     None => Vec::new(),
                 };
-                let pairs = fields.chunks_exact(2);
-                pairs
-                    .map(|pair| (pair[0].clone(), pair[1].clone()))
-                    .collect()
+                let (pairs, _) = fields.as_chunks::<2>();
+                pairs.iter().cloned().map(Into::into).collect()
             }
             _ => return,
         };
