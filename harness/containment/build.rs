@@ -13,7 +13,7 @@ fn main() {
         return fs::write(output, []).expect("the output directory is writable");
     }
     let mut build = cc::Build::new();
-    build.opt_level(2).debug(false);
+    build.std("gnu23").opt_level(2).debug(false);
     // Nothing sets up thread-local storage, which the stack protector reads.
     build.flags([
         "-ffreestanding",

@@ -23,7 +23,12 @@ fn main() {
         return fs::write(output, []).expect("the output directory is writable");
     }
     let mut build = cc::Build::new();
-    let mut compiler = build.opt_level(2).debug(false).get_compiler().to_command();
+    let mut compiler = build
+        .std("gnu23")
+        .opt_level(2)
+        .debug(false)
+        .get_compiler()
+        .to_command();
     // The fortified headers define some of the functions that the library replaces. The headers
     // also declare some pointers as never null, although programs pass null.
     compiler.args(["-U_FORTIFY_SOURCE", "-fno-delete-null-pointer-checks"]);

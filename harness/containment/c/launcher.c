@@ -47,7 +47,7 @@ static long call(long number, long a, long b, long c, long d) {
 #define PADDED(number, a, b, c, d, ...) call(number, (long)(a), (long)(b), (long)(c), (long)(d))
 #define CALL(...) PADDED(__VA_ARGS__, 0, 0, 0, 0, 0)
 
-static _Noreturn void quit(int code) {
+[[noreturn]] static void quit(int code) {
     for (;;) CALL(SYS_exit_group, code);
 }
 
@@ -232,7 +232,7 @@ static void help(const char *launcher) {
 }
 
 /* The kernel starts a program with the number of arguments, the arguments and the environment on its stack. */
-__attribute__((used)) _Noreturn void start(long *stack) {
+[[gnu::used, noreturn]] void start(long *stack) {
     long count = stack[0];
     char **arguments = (char **)(stack + 1);
     if (count < 3) quit(FAILURE);

@@ -21,7 +21,7 @@ extern int __register_atfork(void (*before)(void), void (*parent)(void), void (*
 
 struct table *table;
 static char database_clocks[PATH_MAX];
-static __typeof__(clock_gettime) *next_clock_gettime;
+static typeof(clock_gettime) *next_clock_gettime;
 static const volatile char *vdso;
 
 /* How this thread names itself in the table, and the result of `getpid` for which that holds. */
@@ -126,7 +126,7 @@ struct entry *publish(nanos deadline, nanos length, bool is_timer) {
         return entry;
     }
     table->overflowed = 1;
-    return NULL;
+    return nullptr;
 }
 
 void withdraw(struct entry *entry) {
@@ -164,7 +164,7 @@ static void follow_clock(const char *path) {
     if (table) return;
     int saved = errno;
     int file = open(path, O_RDWR | O_CLOEXEC);
-    void *memory = mmap(NULL, sizeof *table, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    void *memory = mmap(nullptr, sizeof *table, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
     if (file >= 0) close(file);
     if (memory != MAP_FAILED) {
         table = memory;
@@ -172,8 +172,8 @@ static void follow_clock(const char *path) {
         start_waking();
         adopt_alarm();
         arrive();
-        if (__register_atfork) __register_atfork(NULL, NULL, after_fork, NULL);
-        else NEXT(pthread_atfork)(NULL, NULL, after_fork);
+        if (__register_atfork) __register_atfork(nullptr, nullptr, after_fork, nullptr);
+        else NEXT(pthread_atfork)(nullptr, nullptr, after_fork);
     }
     errno = saved;
 }
@@ -183,14 +183,14 @@ void follow_database(const char *packet, ssize_t size) {
     static const char key[] = "\0database";
     if (!*database_clocks || size <= 8 || packet[size - 1] || memcmp(packet + 4, "\0\3", 2)) return;
     const char *found = memmem(packet, size - 1, key, sizeof key);
-    const char *name = found ? found + sizeof key : NULL;
+    const char *name = found ? found + sizeof key : nullptr;
     static char path[PATH_MAX];
     if (name && !strchr(name, '/') && snprintf(path, sizeof path, "%s/%s", database_clocks, name) < PATH_MAX)
         follow_clock(path);
     *database_clocks = 0;
 }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start(void) {
     vdso = (const char *)getauxval(AT_SYSINFO_EHDR);
     next_clock_gettime = NEXT(clock_gettime);
     /* A server may overwrite its environment with its process title. */

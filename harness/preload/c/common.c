@@ -11,7 +11,7 @@
 static const char *required_version(const char *name) {
     if (strcmp(name, "pthread_cond_timedwait") == 0) return "GLIBC_2.3.2";
     if (strncmp(name, "timer_", strlen("timer_")) == 0) return "GLIBC_2.3.3";
-    return NULL;
+    return nullptr;
 }
 
 /* A program that looks for an optional function finds our wrapper, even if its libc lacks the function. */
@@ -23,7 +23,7 @@ static long not_implemented(void) {
 void *find_next(struct next_function *function) {
     int saved = errno;
     const char *version = required_version(function->name);
-    void *address = version && dlvsym ? dlvsym(RTLD_NEXT, function->name, version) : NULL;
+    void *address = version && dlvsym ? dlvsym(RTLD_NEXT, function->name, version) : nullptr;
     if (!address) address = dlsym(RTLD_NEXT, function->name);
     if (!address) {
         dlerror(); /* The program must not get our error. */
@@ -34,7 +34,7 @@ void *find_next(struct next_function *function) {
     return address;
 }
 
-__attribute__((constructor)) static void find_all(void) {
+[[gnu::constructor]] static void find_all(void) {
     extern INTERNAL struct next_function __start_next_functions[], __stop_next_functions[];
     for (struct next_function *function = __start_next_functions; function < __stop_next_functions; function++)
         find_next(function);

@@ -13,7 +13,6 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,7 +23,7 @@
 /* Any other function that is not static replaces the program's function of that name. */
 #define INTERNAL __attribute__((visibility("hidden")))
 /* The default model allocates on first use, which a signal handler must not do. */
-#define THREAD_LOCAL static __thread __attribute__((tls_model("initial-exec")))
+#define THREAD_LOCAL [[gnu::tls_model("initial-exec")]] static thread_local
 
 struct next_function {
     const char *name;
@@ -36,8 +35,8 @@ INTERNAL void *find_next(struct next_function *function);
 /* The function that the program would call without this library. The section lets common.c look up all
  * of them at the start, because `dlsym` is not safe in a signal handler. */
 #define NEXT(name) ({ \
-    static struct next_function next __attribute__((section("next_functions"))) = {#name, NULL}; \
-    (__typeof__(name) *)(next.address ?: find_next(&next)); })
+    static struct next_function next __attribute__((section("next_functions"))) = {#name, nullptr}; \
+    (typeof(name) *)(next.address ?: find_next(&next)); })
 
 /* Makes a system call. This library replaces `syscall`, and must work before `dlsym` does. */
 INTERNAL long call_kernel(long number, const long arguments[6]);

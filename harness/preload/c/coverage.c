@@ -30,8 +30,8 @@ static void report(const char *path, const char *word) {
 /* The text lives as long as `object`. It is empty if it is not UTF-8. */
 static const char *text_of(void *object, const char *attribute) {
     void *value = CALL(PyObject_GetAttrString, object, (void *)attribute);
-    const char *text = value ? CALL(PyUnicode_AsUTF8, value) : NULL;
-    if (!text) CALL(PyErr_Clear, NULL);
+    const char *text = value ? CALL(PyUnicode_AsUTF8, value) : nullptr;
+    if (!text) CALL(PyErr_Clear, nullptr);
     CALL(Py_DecRef, value);
     return text ?: "";
 }
@@ -55,7 +55,7 @@ static void report_code(void *code) {
 /* Before Python 3.12, this is much cheaper than a profile function, and covers all threads (PEP 523). */
 static void *evaluate(void *thread, void *frame, int is_throwing) {
     void *code = has_interpreter_frames ? ((void **)frame)[CODE_IN_FRAME] : CALL(PyFrame_GetCode, frame);
-    void *is_reported = NULL;
+    void *is_reported = nullptr;
     CALL(_PyCode_GetExtra, code, WORD(slot), &is_reported);
     /* A generator that gets an exception has either started before, or will run no code. */
     if (!is_reported && !is_throwing) {
@@ -75,13 +75,13 @@ static void *on_start(void *disable, void *arguments) {
 
 static void monitor(void *monitoring) {
     static struct { const char *name; void *function; int flags; const char *doc; } method = {
-        "on_start", on_start, METH_VARARGS, NULL};
+        "on_start", on_start, METH_VARARGS, nullptr};
     void *(*call)(void *, const char *, const char *, ...) = SYMBOL(PyObject_CallMethod);
     void *callback = CALL(PyCFunction_NewEx, &method, CALL(PyObject_GetAttrString, monitoring, "DISABLE"));
     bool is_active = call(monitoring, "use_tool_id", "is", TOOL_ID, "rehearse") &&
                      call(monitoring, "register_callback", "iiO", TOOL_ID, PY_START, callback) &&
                      call(monitoring, "set_events", "ii", TOOL_ID, PY_START);
-    if (!is_active) CALL(PyErr_Clear, NULL);
+    if (!is_active) CALL(PyErr_Clear, nullptr);
 }
 
 static void install(void) {
@@ -89,36 +89,35 @@ static void install(void) {
     if (monitoring) return monitor(monitoring);
     /* Python 3.11 has introduced this symbol too. */
     has_interpreter_frames = SYMBOL(Py_Version);
-    slot = (intptr_t)CALL(_PyEval_RequestCodeExtraIndex, NULL);
-    if (slot >= 0) CALL(_PyInterpreterState_SetEvalFrameFunc, CALL(PyInterpreterState_Get, NULL), evaluate);
+    slot = (intptr_t)CALL(_PyEval_RequestCodeExtraIndex, nullptr);
+    if (slot >= 0) CALL(_PyInterpreterState_SetEvalFrameFunc, CALL(PyInterpreterState_Get, nullptr), evaluate);
 }
 
 /* Imports list the project's directory, which must not make each new file there a change. */
 static void report_search(void *path) {
-    void *frame = CALL(PyEval_GetFrame, NULL);
+    void *frame = CALL(PyEval_GetFrame, nullptr);
     if (!frame) return;
     void *code = CALL(PyFrame_GetCode, frame);
     const char *caller = text_of(code, "co_filename");
     if (strstr(caller, "importlib._bootstrap") || strstr(caller, "importlib/metadata") ||
         strstr(caller, "/importlib_metadata/") || strstr(caller, "/pkg_resources/")) {
         const char *directory = CALL(PyUnicode_AsUTF8, path);
-        if (!directory) CALL(PyErr_Clear, NULL);
+        if (!directory) CALL(PyErr_Clear, nullptr);
         else if (*directory) report(directory, "searched");
     }
     CALL(Py_DecRef, code);
 }
 
-static int on_audit_event(const char *event, void *arguments, void *data) {
-    (void)data;
+static int on_audit_event(const char *event, void *arguments, void *) {
     static bool is_installed;
     if (!strcmp(event, "os.listdir")) report_search(CALL(PyTuple_GetItem, arguments, 0));
-    if (!is_installed && !strcmp(event, "exec") && NUMBER(CALL(Py_IsInitialized, NULL))) {
+    if (!is_installed && !strcmp(event, "exec") && NUMBER(CALL(Py_IsInitialized, nullptr))) {
         is_installed = true;
         install();
     }
     return 0;
 }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start(void) {
     if (getenv("REHEARSE_COVERAGE") && SYMBOL(PyFrame_GetCode)) CALL(PySys_AddAuditHook, on_audit_event);
 }

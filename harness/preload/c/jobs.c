@@ -42,8 +42,7 @@ static const char LIST_JOBS[] =
     "    pass\n"
     "''', {})";
 
-static int on_audit_event(const char *event, void *arguments, void *data) {
-    (void)arguments, (void)data;
+static int on_audit_event(const char *event, void *, void *) {
     static int connections;
     if (connections == MAX_CONNECTIONS || strcmp(event, "socket.connect")) return 0;
     connections++;
@@ -52,8 +51,8 @@ static int on_audit_event(const char *event, void *arguments, void *data) {
     return 0;
 }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start(void) {
     if (!getenv("REHEARSE_JOBS")) return;
-    int (*add_hook)(__typeof__(on_audit_event) *, void *) = dlsym(RTLD_DEFAULT, "PySys_AddAuditHook");
-    if (add_hook) add_hook(on_audit_event, NULL);
+    int (*add_hook)(typeof(on_audit_event) *, void *) = dlsym(RTLD_DEFAULT, "PySys_AddAuditHook");
+    if (add_hook) add_hook(on_audit_event, nullptr);
 }

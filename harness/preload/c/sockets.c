@@ -54,7 +54,7 @@ static bool begin_transfer(struct wait *wait, int file, short event) {
  * spent in `ppoll`. */
 static bool resumes_transfer(struct wait *wait, int file, short event, ssize_t result) {
     while (resumes(wait, result < 0 && errno == EINTR)) {
-        result = NEXT(ppoll)(&(struct pollfd){file, event, 0}, 1, wait->timeout, NULL);
+        result = NEXT(ppoll)(&(struct pollfd){file, event, 0}, 1, wait->timeout, nullptr);
         if (result > 0) return true;
         if (result == 0) errno = EAGAIN;
     }

@@ -21,7 +21,7 @@ struct line { char *text; int length; };
 static char path[PATH_MAX];
 
 /* Adds a whole item or nothing, and keeps room for the newline. */
-__attribute__((format(printf, 2, 3))) static void add(struct line *line, const char *format, ...) {
+[[gnu::format(printf, 2, 3)]] static void add(struct line *line, const char *format, ...) {
     va_list list;
     va_start(list, format);
     int room = MAX_LINE - line->length;
@@ -50,8 +50,8 @@ static int add_python_frame(struct line *line, void *frame, int number) {
 /* hooks/sitecustomize.py keeps a tuple of frames and their lines for each task and each job of a pool. */
 static void add_python_origin(struct line *line, int is_task) {
     void *holder = CALL(PySys_GetObject, is_task ? "_rehearse_task" : "_rehearse_job");
-    void *origin = NULL;
-    if (holder && is_task) CALL(PyContextVar_Get, holder, NULL, &origin);
+    void *origin = nullptr;
+    if (holder && is_task) CALL(PyContextVar_Get, holder, nullptr, &origin);
     else if (holder) origin = CALL(PyObject_GetAttrString, holder, "origin");
     if (!origin) return;
     add(line, "\x1e");
@@ -65,12 +65,12 @@ static void add_python_origin(struct line *line, int is_task) {
 }
 
 static void add_python(struct line *line) {
-    if (!CALL(PyGILState_GetThisThreadState, NULL)) return;
-    void *lock = CALL(PyGILState_Ensure, NULL);
+    if (!CALL(PyGILState_GetThisThreadState, nullptr)) return;
+    void *lock = CALL(PyGILState_Ensure, nullptr);
     void *error[3];
     CALL(PyErr_Fetch, error, error + 1, error + 2);
     int is_task = 0;
-    for (void *frame = CALL(PyThreadState_GetFrame, CALL(PyThreadState_Get, NULL)), *caller; frame; frame = caller) {
+    for (void *frame = CALL(PyThreadState_GetFrame, CALL(PyThreadState_Get, nullptr)), *caller; frame; frame = caller) {
         is_task |= add_python_frame(line, frame, NUMBER(CALL(PyFrame_GetLineNumber, frame)));
         caller = CALL(PyFrame_GetBack, frame);
         CALL(Py_DecRef, frame);
@@ -84,7 +84,7 @@ static void add_python(struct line *line) {
 static void add_ruby(struct line *line) {
     void *frames[MAX_FRAMES];
     int numbers[MAX_FRAMES];
-    if (!NUMBER(CALL(ruby_native_thread_p, NULL))) return;
+    if (!NUMBER(CALL(ruby_native_thread_p, nullptr))) return;
     int count = NUMBER(CALL(rb_profile_frames, WORD(0), WORD(MAX_FRAMES), frames, numbers));
     for (int index = 0; index < count; index++) {
         if (!numbers[index]) continue;
@@ -109,40 +109,40 @@ static void *print_all_threads(void *java, void *arrays) {
     void *values = JNI(GET_METHOD, JNI(FIND_CLASS, "java/util/Map"), "values", "()Ljava/util/Collection;");
     void *to_array = JNI(GET_METHOD, JNI(FIND_CLASS, "java/util/Collection"), "toArray", "()[Ljava/lang/Object;");
     void *print = JNI(GET_STATIC, arrays, "deepToString", "([Ljava/lang/Object;)Ljava/lang/String;");
-    void *stacks = JNI(CALL_STATIC, thread, get, NULL);
-    stacks = stacks ? JNI(CALL_METHOD, stacks, values, NULL) : NULL;
-    stacks = stacks ? JNI(CALL_METHOD, stacks, to_array, NULL) : NULL;
-    return stacks ? JNI(CALL_STATIC, arrays, print, &stacks) : NULL;
+    void *stacks = JNI(CALL_STATIC, thread, get, nullptr);
+    stacks = stacks ? JNI(CALL_METHOD, stacks, values, nullptr) : nullptr;
+    stacks = stacks ? JNI(CALL_METHOD, stacks, to_array, nullptr) : nullptr;
+    return stacks ? JNI(CALL_STATIC, arrays, print, &stacks) : nullptr;
 }
 
 static void add_java(struct line *line) {
-    void *java = NULL;
-    void *thread = NULL;
+    void *java = nullptr;
+    void *thread = nullptr;
     int count = 0;
     CALL(JNI_GetCreatedJavaVMs, &java, WORD(1), &count);
     if (!count || NUMBER(JNI(GET_ENV, &thread, WORD(JNI_1_8)))) return;
     java = thread;
-    if (NUMBER(JNI(EXCEPTION_CHECK, NULL)) & 0xff || NUMBER(JNI(PUSH_FRAME, WORD(16)))) return;
+    if (NUMBER(JNI(EXCEPTION_CHECK, nullptr)) & 0xff || NUMBER(JNI(PUSH_FRAME, WORD(16)))) return;
     void *throwable = JNI(FIND_CLASS, "java/lang/Throwable");
     void *arrays = JNI(FIND_CLASS, "java/util/Arrays");
     void *get = JNI(GET_METHOD, throwable, "getStackTrace", "()[Ljava/lang/StackTraceElement;");
     void *print = JNI(GET_STATIC, arrays, "toString", "([Ljava/lang/Object;)Ljava/lang/String;");
-    void *here = JNI(NEW_OBJECT, throwable, JNI(GET_METHOD, throwable, "<init>", "()V"), NULL);
-    void *frames = here ? JNI(CALL_METHOD, here, get, NULL) : NULL;
-    void *text = frames ? JNI(CALL_STATIC, arrays, print, &frames) : NULL;
-    void *bytes = text ? JNI(GET_TEXT, text, NULL) : NULL;
+    void *here = JNI(NEW_OBJECT, throwable, JNI(GET_METHOD, throwable, "<init>", "()V"), nullptr);
+    void *frames = here ? JNI(CALL_METHOD, here, get, nullptr) : nullptr;
+    void *text = frames ? JNI(CALL_STATIC, arrays, print, &frames) : nullptr;
+    void *bytes = text ? JNI(GET_TEXT, text, nullptr) : nullptr;
     /* The JDK's HTTP client writes on its own threads, while the caller waits on another. */
     if (bytes && strstr(bytes, "jdk.internal.net.http.")) {
         JNI(RELEASE_TEXT, text, bytes);
         text = print_all_threads(java, arrays);
-        bytes = text ? JNI(GET_TEXT, text, NULL) : NULL;
+        bytes = text ? JNI(GET_TEXT, text, nullptr) : nullptr;
     }
     if (bytes) {
         add(line, "%s", (char *)bytes);
         JNI(RELEASE_TEXT, text, bytes);
     }
-    JNI(EXCEPTION_CLEAR, NULL);
-    JNI(POP_FRAME, NULL);
+    JNI(EXCEPTION_CLEAR, nullptr);
+    JNI(POP_FRAME, nullptr);
 }
 
 /* Returns how many bytes have been written to a TCP socket, or -1 for any other file. The kernel also
@@ -159,7 +159,7 @@ static int64_t position_of(int file) {
 
 static void record(int file, int64_t start, ssize_t count) {
     struct sockaddr_in6 own = {0}, peer = {0};
-    struct line line = {mmap(NULL, MAX_LINE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), 0};
+    struct line line = {mmap(nullptr, MAX_LINE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), 0};
     if (line.text == MAP_FAILED) return;
     getsockname(file, (struct sockaddr *)&own, &(socklen_t){sizeof own});
     getpeername(file, (struct sockaddr *)&peer, &(socklen_t){sizeof peer});
@@ -189,9 +189,9 @@ void after_write(int file, int64_t start, ssize_t count) {
     is_recording = 1;
     record(file, start, count);
     is_recording = 0;
-    pthread_setcancelstate(cancel_state, NULL);
+    pthread_setcancelstate(cancel_state, nullptr);
     errno = saved;
 }
 
 /* The name is copied, because a server may overwrite its environment with its process title. */
-__attribute__((constructor)) static void start(void) { strncpy(path, getenv("REHEARSE_STACKS") ?: "", sizeof path - 1); }
+[[gnu::constructor]] static void start(void) { strncpy(path, getenv("REHEARSE_STACKS") ?: "", sizeof path - 1); }

@@ -73,7 +73,7 @@ static int set_real(enum kind kind, intptr_t id, int flags, struct itimerspec va
 static struct timer *find(enum kind kind, intptr_t id) {
     for (struct timer *timer = timers; timer < timers + MAX_TIMERS; timer++)
         if (timer->kind == kind && timer->id == id) return timer;
-    return NULL;
+    return nullptr;
 }
 
 static struct timer *add(enum kind kind, intptr_t id) {
@@ -98,7 +98,7 @@ static void track(struct timer *timer) {
     if (!left && timer->kind == ALARM) left = interval;
     withdraw(timer->entry);
     timer->offset = table->offset;
-    timer->entry = left ? publish(now() + left, left > interval ? left : interval, true) : NULL;
+    timer->entry = left ? publish(now() + left, left > interval ? left : interval, true) : nullptr;
     /* Only `timer_create` tells the clock of a POSIX timer, so that kind stays until it is deleted. */
     if (!left && timer->kind != POSIX_TIMER) forget(timer);
 }
@@ -128,7 +128,7 @@ static uint64_t unread_ticks(int file) {
 }
 
 static void restart(struct timer *timer, nanos left, nanos interval) {
-    set_real(timer->kind, timer->id, 0, (struct itimerspec){to_timespec(interval), to_timespec(left)}, NULL);
+    set_real(timer->kind, timer->id, 0, (struct itimerspec){to_timespec(interval), to_timespec(left)}, nullptr);
 }
 
 /* A signal that arrives during WAKE's handler interrupts no system call, although programs rely on that.
@@ -206,7 +206,7 @@ static int get_shifted(enum kind kind, intptr_t id, struct itimerspec *value) {
 }
 
 static int set_shifted(enum kind kind, intptr_t id, int flags, struct itimerspec value, struct itimerspec *old) {
-    _Static_assert(TIMER_ABSTIME == TFD_TIMER_ABSTIME, "one flag serves both kinds");
+    static_assert(TIMER_ABSTIME == TFD_TIMER_ABSTIME, "one flag serves both kinds");
     uint64_t mask = lock();
     struct timer *timer = find(kind, id);
     bool follows_clock = timer || kind != POSIX_TIMER;

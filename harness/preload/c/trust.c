@@ -12,7 +12,7 @@ static char authorities[PATH_MAX];
 
 static const char *trusted(const char *path, const char *mode) {
     int is_read_only = mode && *mode == 'r' && !strchr(mode, '+');
-    const char *name = *authorities && path && is_read_only ? strrchr(path, '/') : NULL;
+    const char *name = *authorities && path && is_read_only ? strrchr(path, '/') : nullptr;
     for (size_t index = 0; name && index < sizeof LISTS / sizeof *LISTS; index++)
         if (!strcmp(name, LISTS[index])) return authorities;
     return path;
@@ -23,7 +23,7 @@ FILE *fopen(const char *path, const char *mode) { return NEXT(fopen)(trusted(pat
 /* On a 64-bit system this is the same function, and recent versions of musl have only the first name. */
 FILE *fopen64(const char *path, const char *mode) { return fopen(path, mode); }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start(void) {
     /* A server may overwrite its environment with its process title. */
     strncpy(authorities, getenv("REHEARSE_AUTHORITIES") ?: "", sizeof authorities - 1);
 }

@@ -27,7 +27,7 @@ int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, str
     if (!table || !is_valid(time)) return NEXT(clock_nanosleep)(clock, flags, time, unslept);
     bool is_relative = !(flags & TIMER_ABSTIME);
     struct wait wait;
-    if (is_relative) begin_for(&wait, counts_cpu(clock) ? NULL : time);
+    if (is_relative) begin_for(&wait, counts_cpu(clock) ? nullptr : time);
     else begin_until(&wait, clock, time);
     /* For a CPU clock, the kernel counts this down. */
     struct timespec left = *time;
@@ -46,7 +46,7 @@ int thrd_sleep(const struct timespec *length, struct timespec *unslept) {
 
 int usleep(useconds_t micros) {
     struct timespec length = to_timespec(micros * MICROSECOND);
-    return nanosleep(&length, NULL);
+    return nanosleep(&length, nullptr);
 }
 
 unsigned sleep(unsigned seconds) {
@@ -118,8 +118,8 @@ int select(int count, fd_set *reads, fd_set *writes, fd_set *errors, struct time
     if (!table || is_invalid) return NEXT(select)(count, reads, writes, errors, timeout);
     struct timespec length = timeout ? from_timeval(*timeout) : to_timespec(0);
     struct wait wait;
-    begin_for(&wait, timeout ? &length : NULL);
-    int ready = FINISH(&wait, NEXT(pselect)(count, reads, writes, errors, wait.timeout, NULL));
+    begin_for(&wait, timeout ? &length : nullptr);
+    int ready = FINISH(&wait, NEXT(pselect)(count, reads, writes, errors, wait.timeout, nullptr));
     if (wait.end) *timeout = to_timeval(unused_time(&wait, length));
     return ready;
 }
@@ -252,37 +252,37 @@ ssize_t mq_timedreceive(mqd_t queue, char *message, size_t size, unsigned *prior
 
 int pause(void) {
     struct wait wait;
-    begin_for(&wait, NULL);
+    begin_for(&wait, nullptr);
     return FINISH(&wait, NEXT(pause)());
 }
 
 int sigsuspend(const sigset_t *mask) {
     struct wait wait;
-    begin_for(&wait, NULL);
+    begin_for(&wait, nullptr);
     mask = use_mask(&wait, mask);
     return FINISH(&wait, NEXT(sigsuspend)(mask));
 }
 
 int sigwaitinfo(const sigset_t *signals, siginfo_t *info) {
     struct wait wait;
-    begin_for(&wait, NULL);
+    begin_for(&wait, nullptr);
     return FINISH(&wait, NEXT(sigwaitinfo)(signals, info));
 }
 
 int semop(int set, struct sembuf *operations, size_t count) {
     struct wait wait;
-    begin_for(&wait, NULL);
+    begin_for(&wait, nullptr);
     return FINISH(&wait, NEXT(semop)(set, operations, count));
 }
 
 int msgsnd(int queue, const void *message, size_t size, int flags) {
     struct wait wait;
-    begin_for(&wait, NULL);
+    begin_for(&wait, nullptr);
     return FINISH(&wait, NEXT(msgsnd)(queue, message, size, flags));
 }
 
 ssize_t msgrcv(int queue, void *message, size_t size, long type, int flags) {
     struct wait wait;
-    begin_for(&wait, NULL);
+    begin_for(&wait, nullptr);
     return FINISH(&wait, NEXT(msgrcv)(queue, message, size, type, flags));
 }

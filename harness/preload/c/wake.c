@@ -37,7 +37,7 @@ static void set_current(struct deadline deadline) {
     current = deadline;
     update_real_time();
     bool is_pending = deadline.end && deadline.end > now();
-    struct entry *entry = is_pending ? publish(deadline.end, deadline.length, false) : NULL;
+    struct entry *entry = is_pending ? publish(deadline.end, deadline.length, false) : nullptr;
     withdraw(atomic_exchange(&current_entry, entry));
 }
 
@@ -45,8 +45,7 @@ static void set_current(struct deadline deadline) {
 void republish_wait(void) { set_current(current); }
 
 /* A canceled thread never returns from its wait. */
-static void on_thread_exit(void *unused) {
-    (void)unused;
+static void on_thread_exit(void *) {
     set_current((struct deadline){0});
 }
 
@@ -77,7 +76,7 @@ void begin_for(struct wait *wait, const struct timespec *length) {
 
 void begin_for_millis(struct wait *wait, int length) {
     wait->left = to_timespec(length * MILLISECOND);
-    begin_for(wait, length < 0 ? NULL : &wait->left);
+    begin_for(wait, length < 0 ? nullptr : &wait->left);
 }
 
 void begin_until(struct wait *wait, clockid_t clock, const struct timespec *time) {
@@ -151,7 +150,7 @@ __asm__(".pushsection .text\n nop\n return_from_signal: movq $15, %rax\n syscall
 #else
 #define SYSCALL_RESULT(context) ((long)(context)->uc_mcontext.regs[0])
 #define RESTORER_FLAG 0
-#define return_from_signal NULL
+#define return_from_signal nullptr
 #endif
 
 static handler *_Atomic on_cancel;
@@ -160,7 +159,7 @@ static handler *_Atomic on_cancel;
 static handler *handler_of(int signal) {
     struct action action = {0};
     KERNEL(SYS_rt_sigaction, signal, 0, (long)&action, sizeof action.mask);
-    return (void *)action.handler == (void *)SIG_IGN ? NULL : action.handler;
+    return (void *)action.handler == (void *)SIG_IGN ? nullptr : action.handler;
 }
 
 bool is_handled(int signal, const ucontext_t *context) {
@@ -206,12 +205,12 @@ static void install_handler(void) {
 /* glibc installs its own handler during the first `pthread_cancel`. Until ours is back, WAKE ends a wait
  * with EINTR. A spare thread therefore makes that call, in a way that needs no other system call. */
 static void *cancel_first(void *unused) {
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, nullptr);
     /* This loads the unwinder, which would otherwise take milliseconds inside the call. */
     backtrace(&unused, 1);
     NEXT(pthread_cancel)(pthread_self());
     install_handler();
-    return NULL;
+    return nullptr;
 }
 
 static void prepare_cancellation(void) {
@@ -223,9 +222,9 @@ static void prepare_cancellation(void) {
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &mask);
     pthread_t spare;
-    if (pthread_create(&spare, NULL, cancel_first, NULL) == 0) pthread_join(spare, NULL);
-    pthread_sigmask(SIG_SETMASK, &mask, NULL);
-    pthread_setcancelstate(state, NULL);
+    if (pthread_create(&spare, nullptr, cancel_first, nullptr) == 0) pthread_join(spare, nullptr);
+    pthread_sigmask(SIG_SETMASK, &mask, nullptr);
+    pthread_setcancelstate(state, nullptr);
 }
 
 int pthread_cancel(pthread_t thread) {

@@ -145,7 +145,7 @@ fn assert_same(plain: &str, preloaded: &str, mode: &str) {
 
 #[tokio::test]
 async fn every_wrapper_behaves_like_plain_libc() {
-    let fixture = Fixture::build("cc -pthread libc/*.c");
+    let fixture = Fixture::build("cc -std=gnu23 -pthread libc/*.c");
     let script = "./program";
     let plain = fixture.run(script, Variables::new());
     for line in plain.lines() {

@@ -18,7 +18,7 @@ struct timespec to_timespec(int64_t time) { return (struct timespec){time / SECO
 struct timeval to_timeval(int64_t time) { return (struct timeval){time / SECOND, time % SECOND / 1000}; }
 
 void handle(int signal, void (*handler)(int), int flags) {
-    sigaction(signal, &(struct sigaction){.sa_handler = handler, .sa_flags = flags}, NULL);
+    sigaction(signal, &(struct sigaction){.sa_handler = handler, .sa_flags = flags}, nullptr);
 }
 
 void count_signal(int signal) { handled++; }
@@ -66,7 +66,7 @@ void check(const char *functions, const char *scenario, void (*body)(void)) {
 }
 
 int main(void) {
-    setbuf(stdout, NULL);
+    setbuf(stdout, nullptr);
     has_clock = getenv("REHEARSE_CLOCK");
     unit = has_clock ? 40 * SECOND : 2 * MILLISECOND;
     /* Every check starts with a clock that differs from the kernel's. */

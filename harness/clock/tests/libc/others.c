@@ -24,16 +24,16 @@ static void clocks_agree(void) {
     struct timeval micros;
     struct timeb millis;
     time_t seconds;
-    SHOW(is_now(time(&seconds)) && is_now(seconds) && is_now(time(NULL)));
-    SHOW(gettimeofday(&micros, NULL) == 0 && is_now(micros.tv_sec));
-    SHOW(gettimeofday(NULL, &(struct timezone){0}));
+    SHOW(is_now(time(&seconds)) && is_now(seconds) && is_now(time(nullptr)));
+    SHOW(gettimeofday(&micros, nullptr) == 0 && is_now(micros.tv_sec));
+    SHOW(gettimeofday(nullptr, &(struct timezone){0}));
     SHOW(timespec_get(&nanos, TIME_UTC) == TIME_UTC && is_now(nanos.tv_sec));
     SHOW(timespec_get(&nanos, 1234));
     SHOW(ftime(&millis) == 0 && is_now(millis.time));
     SHOW(clock_gettime(CLOCK_REALTIME_COARSE, &nanos) == 0 && is_now(nanos.tv_sec));
     SHOW(clock_gettime(1234, &nanos));
     SHOW(syscall(SYS_clock_gettime, CLOCK_REALTIME, &nanos) == 0 && is_now(nanos.tv_sec));
-    SHOW(syscall(SYS_gettimeofday, &micros, NULL) == 0 && is_now(micros.tv_sec));
+    SHOW(syscall(SYS_gettimeofday, &micros, nullptr) == 0 && is_now(micros.tv_sec));
     clock_t ticks = times(&(struct tms){0});
     sleep_once();
     SHOW((times(&(struct tms){0}) - ticks) / sysconf(_SC_CLK_TCK) >= unit / SECOND - 1);
@@ -42,16 +42,16 @@ static void clocks_agree(void) {
 
 static void rejects_bad_arguments(void) {
     struct timespec brief = {0, 1};
-    SHOW(nanosleep(NULL, NULL));
-    SHOW(clock_nanosleep(1234, 0, &brief, NULL));
-    SHOW(clock_nanosleep(1234, TIMER_ABSTIME, &brief, NULL));
-    SHOW(clock_nanosleep(CLOCK_THREAD_CPUTIME_ID, 0, &brief, NULL));
-    SHOW(select(-1, NULL, NULL, NULL, &(struct timeval){1, 0}));
-    SHOW(setsockopt(-1, SOL_SOCKET, SO_RCVTIMEO, NULL, 0));
-    SHOW(read(-1, NULL, 0));
+    SHOW(nanosleep(nullptr, nullptr));
+    SHOW(clock_nanosleep(1234, 0, &brief, nullptr));
+    SHOW(clock_nanosleep(1234, TIMER_ABSTIME, &brief, nullptr));
+    SHOW(clock_nanosleep(CLOCK_THREAD_CPUTIME_ID, 0, &brief, nullptr));
+    SHOW(select(-1, nullptr, nullptr, nullptr, &(struct timeval){1, 0}));
+    SHOW(setsockopt(-1, SOL_SOCKET, SO_RCVTIMEO, nullptr, 0));
+    SHOW(read(-1, nullptr, 0));
     SHOW(write(STDOUT_FILENO, "", 0));
     SHOW(syscall(-1));
-    SHOW(syscall(SYS_clock_gettime, CLOCK_REALTIME, NULL));
+    SHOW(syscall(SYS_clock_gettime, CLOCK_REALTIME, nullptr));
     pid_t child = fork();
     if (child) return show_exit(child);
     close(STDERR_FILENO);
@@ -61,12 +61,12 @@ static void rejects_bad_arguments(void) {
 
 static void sleeps_forever(void) {
     handle(SIGALRM, count_signal, 0);
-    setitimer(ITIMER_REAL, &(struct itimerval){to_timeval(unit), to_timeval(unit)}, NULL);
+    setitimer(ITIMER_REAL, &(struct itimerval){to_timeval(unit), to_timeval(unit)}, nullptr);
     struct timespec time = {INT64_MAX, 0};
-    SHOW(clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &time, NULL));
+    SHOW(clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &time, nullptr));
     SHOW(nanosleep(&time, &time));
     SHOW(time.tv_sec > UINT32_MAX);
-    SHOW(clock_nanosleep(CLOCK_PROCESS_CPUTIME_ID, 0, &(struct timespec){1, 0}, NULL));
+    SHOW(clock_nanosleep(CLOCK_PROCESS_CPUTIME_ID, 0, &(struct timespec){1, 0}, nullptr));
 }
 
 static void owns_all_signals(void) {
@@ -80,14 +80,14 @@ static void owns_all_signals(void) {
     SHOW(handled);
     sigset_t all;
     memset(&all, 0xff, sizeof all);
-    sigprocmask(SIG_SETMASK, &all, NULL);
+    sigprocmask(SIG_SETMASK, &all, nullptr);
     struct timespec length = to_timespec(unit);
     int64_t start = read_clock(CLOCK_MONOTONIC);
-    SHOW(ppoll(NULL, 0, &length, &all));
+    SHOW(ppoll(nullptr, 0, &length, &all));
     sigfillset(&all);
-    SHOW(sigtimedwait(&all, NULL, &length));
+    SHOW(sigtimedwait(&all, nullptr, &length));
     show_duration(start, 2 * unit);
-    sigprocmask(SIG_BLOCK, NULL, &all);
+    sigprocmask(SIG_BLOCK, nullptr, &all);
     SHOW(*(long *)&all);
 }
 
@@ -126,9 +126,9 @@ static void keeps_mask(void) {
 static void *sleep_long(void *unused) { return (void *)(long)sleep(3600); }
 
 static void *cancel_self(void *unused) {
-    pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, NULL);
+    pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, nullptr);
     pthread_cancel(pthread_self());
-    return NULL;
+    return nullptr;
 }
 
 /* The clock's table has fewer entries than this has threads. */
@@ -137,7 +137,7 @@ static void cancels_many(void) {
     for (int round = 0; round < 1100; round++) {
         pthread_t thread;
         void *result;
-        pthread_create(&thread, NULL, round ? sleep_long : cancel_self, NULL);
+        pthread_create(&thread, nullptr, round ? sleep_long : cancel_self, nullptr);
         if (round) pthread_cancel(thread);
         pthread_join(thread, &result);
         canceled += result == PTHREAD_CANCELED;
@@ -149,7 +149,7 @@ static void cancels_many(void) {
 static void show_handler(void) { printf(" handler"); }
 
 static void forks_with_handlers(void) {
-    pthread_atfork(NULL, show_handler, NULL);
+    pthread_atfork(nullptr, show_handler, nullptr);
     pid_t parent = getpid();
     pid_t child = fork();
     if (child) show_exit(child);
@@ -172,7 +172,7 @@ static int connect_over_tcp(int *server) {
     getsockname(listener, &address, &(socklen_t){sizeof address});
     int client = socket(AF_INET, SOCK_STREAM, 0);
     SHOW(connect(client, &address, sizeof address));
-    *server = accept(listener, NULL, NULL);
+    *server = accept(listener, nullptr, nullptr);
     return client;
 }
 
@@ -197,9 +197,9 @@ static void writes_to_tcp(void) {
     SHOW(write(client, "a", 1));
     SHOW(writev(client, &part, 1));
     SHOW(send(client, "c", 1, 0));
-    SHOW(sendto(client, "d", 1, 0, NULL, 0));
+    SHOW(sendto(client, "d", 1, 0, nullptr, 0));
     SHOW(sendmsg(client, &(struct msghdr){.msg_iov = &part, .msg_iovlen = 1}, 0));
-    SHOW(dlerror() == NULL);
+    SHOW(dlerror() == nullptr);
     char text[6] = {0};
     SHOW(recv(server, text, 5, MSG_WAITALL));
     printf(" %s", text);
@@ -218,7 +218,7 @@ static void opens_files(void) {
     FILE *(*functions[])(const char *, const char *) = {fopen, fopen64};
     for (size_t index = 0; index < COUNT(functions); index++) {
         FILE *(*open_file)(const char *, const char *) = functions[index];
-        SHOW(open_file(NULL, "r"));
+        SHOW(open_file(nullptr, "r"));
         SHOW(open_file("", "r"));
         SHOW(open_file("missing/file.pem", "r"));
         SHOW(open_file("/dev/null", "?"));
@@ -227,7 +227,7 @@ static void opens_files(void) {
         SHOW(fputc('x', bundle));
         SHOW(fclose(bundle));
         SHOW(lseek(open("./cacert.pem", O_RDONLY), 0, SEEK_END));
-        SHOW(open_file("./cacert.pem", "r") != NULL);
+        SHOW(open_file("./cacert.pem", "r") != nullptr);
     }
 }
 

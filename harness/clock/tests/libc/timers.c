@@ -11,8 +11,8 @@ static sigset_t alarms;
 
 static void create(void) {
     sigaddset(&alarms, SIGALRM);
-    sigprocmask(SIG_BLOCK, &alarms, NULL);
-    timer_create(CLOCK_REALTIME, NULL, &timer);
+    sigprocmask(SIG_BLOCK, &alarms, nullptr);
+    timer_create(CLOCK_REALTIME, nullptr, &timer);
     file = timerfd_create(CLOCK_REALTIME, 0);
     start = read_clock(CLOCK_MONOTONIC);
 }
@@ -41,7 +41,7 @@ static long get(void) {
 
 static uint64_t await_ticks(void) {
     uint64_t ticks = 0;
-    if (kind < TIMER_FILE) return sigwaitinfo(&alarms, NULL) == SIGALRM;
+    if (kind < TIMER_FILE) return sigwaitinfo(&alarms, nullptr) == SIGALRM;
     read(file, &ticks, sizeof ticks);
     return ticks;
 }
@@ -56,7 +56,7 @@ static void fires(void) {
     create();
     SHOW(set(0, unit, 0));
     if (!fork()) _exit(usleep(unit / 2000));
-    wait(NULL);
+    wait(nullptr);
     show_firing();
 }
 
@@ -80,8 +80,8 @@ static void *arm(void *unused) { return (void *)set(0, unit, 0); }
 static void outlives_thread(void) {
     create();
     pthread_t thread;
-    pthread_create(&thread, NULL, arm, NULL);
-    pthread_join(thread, NULL);
+    pthread_create(&thread, nullptr, arm, nullptr);
+    pthread_join(thread, nullptr);
     show_firing();
 }
 
@@ -108,7 +108,7 @@ static void interrupts_read(void) {
     int ends[2];
     pipe(ends);
     handle(SIGALRM, count_signal, 0);
-    sigprocmask(SIG_UNBLOCK, &alarms, NULL);
+    sigprocmask(SIG_UNBLOCK, &alarms, nullptr);
     /* In real time, the first signal can come before the call. */
     set(0, unit, 5 * unit);
     SHOW(read(ends[0], &(char){0}, 1));
@@ -121,7 +121,7 @@ static void keep_info(int signal, siginfo_t *info, void *context) { received = *
 
 static void sends_its_value(void) {
     create();
-    sigaction(SIGRTMIN, &(struct sigaction){.sa_sigaction = keep_info, .sa_flags = SA_SIGINFO}, NULL);
+    sigaction(SIGRTMIN, &(struct sigaction){.sa_sigaction = keep_info, .sa_flags = SA_SIGINFO}, nullptr);
     struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGRTMIN, .sigev_value.sival_ptr = &timer};
     SHOW(timer_create(CLOCK_MONOTONIC, &event, &timer));
     set(0, unit, 5 * unit);
@@ -143,7 +143,7 @@ static void survives_exec(void) {
     pid_t child = fork();
     if (child) return show_exit(child);
     set(0, unit, 0);
-    execlp("sleep", "sleep", "3600", NULL);
+    execlp("sleep", "sleep", "3600", nullptr);
 }
 
 static void rounds(void) {
@@ -173,8 +173,8 @@ static void starts_thread(void) {
 }
 
 static void counts_only_cpu(void) {
-    SHOW(timer_create(1234, NULL, &timer));
-    SHOW(timer_create(CLOCK_PROCESS_CPUTIME_ID, NULL, &timer));
+    SHOW(timer_create(1234, nullptr, &timer));
+    SHOW(timer_create(CLOCK_PROCESS_CPUTIME_ID, nullptr, &timer));
     set(TIMER_ABSTIME, HOUR, 0);
     usleep(unit / 1000);
     SHOW(get() > 3590);

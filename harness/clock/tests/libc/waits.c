@@ -29,7 +29,7 @@ static struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1};
 static sigset_t no_signals;
 
 static void block_nothing(void) {}
-#define release_nothing NULL
+#define release_nothing nullptr
 
 static int ends[2];
 static int epoll;
@@ -84,7 +84,7 @@ static void block_request(void) {
 static sigset_t awaited;
 static void block_signal(void) {
     sigaddset(&awaited, SIGUSR2);
-    sigprocmask(SIG_BLOCK, &awaited, NULL);
+    sigprocmask(SIG_BLOCK, &awaited, nullptr);
 }
 static void release_signal(void) { pthread_kill(waiter, SIGUSR2); }
 
@@ -132,11 +132,11 @@ static void release_condition(void) {
 static pthread_t thread;
 static void *await_release(void *unused) {
     sem_wait(&semaphore);
-    return NULL;
+    return nullptr;
 }
 static void block_thread(void) {
     block_lock();
-    pthread_create(&thread, NULL, await_release, NULL);
+    pthread_create(&thread, nullptr, await_release, nullptr);
 }
 #define release_thread release_lock
 
@@ -152,7 +152,7 @@ static void block_full_queue(void) {
     block_empty_queue();
     release_empty_queue();
 }
-static void release_full_queue(void) { mq_receive(queue, data, 1, NULL); }
+static void release_full_queue(void) { mq_receive(queue, data, 1, nullptr); }
 
 static int semaphores;
 static int mailbox;
@@ -160,7 +160,7 @@ static struct sembuf take = {0, -1, 0};
 static struct { long type; char text[4096]; } letter = {1};
 static void release_system_v(void) {
     semctl(semaphores, 0, IPC_RMID);
-    msgctl(mailbox, IPC_RMID, NULL);
+    msgctl(mailbox, IPC_RMID, nullptr);
 }
 static void block_system_v(void) {
     semaphores = semget(IPC_PRIVATE, 1, 0600);
@@ -202,7 +202,7 @@ static long in_half_hours(long seconds) { return (seconds + 900) / 1800; }
     X(nanosleep, STRUCT, nothing, nanosleep(&span, &unslept)) \
     X(clock_nanosleep, STRUCT, nothing, clock_nanosleep(CLOCK_MONOTONIC, 0, &span, &span)) \
     X(sleep_until, STRUCT, nothing, clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, WALL, &unslept)) \
-    X(sleep_until_uptime, STRUCT, nothing, clock_nanosleep(CLOCK_BOOTTIME, TIMER_ABSTIME, after(CLOCK_BOOTTIME), NULL)) \
+    X(sleep_until_uptime, STRUCT, nothing, clock_nanosleep(CLOCK_BOOTTIME, TIMER_ABSTIME, after(CLOCK_BOOTTIME), nullptr)) \
     X(thrd_sleep, STRUCT, nothing, thrd_sleep(&span, &unslept)) \
     X(usleep, NUMBER, nothing, usleep(length / 1000)) \
     X(sleep, NUMBER, nothing, in_half_hours(sleep(seconds))) \
@@ -210,14 +210,14 @@ static long in_half_hours(long seconds) { return (seconds + 900) / 1800; }
     X(poll_forever, NONE, input, poll(&input, 1, -1)) \
     X(ppoll, STRUCT, input, ppoll(&input, 1, &span, &no_signals)) \
     X(__poll_chk, NUMBER, input, __poll_chk(&input, 1, millis, sizeof input)) \
-    X(__ppoll_chk, STRUCT, input, __ppoll_chk(&input, 1, &span, NULL, sizeof input)) \
+    X(__ppoll_chk, STRUCT, input, __ppoll_chk(&input, 1, &span, nullptr, sizeof input)) \
     X(epoll_wait, NUMBER, input, epoll_wait(epoll, &event, 1, millis)) \
     X(epoll_pwait, NUMBER, input, epoll_pwait(epoll, &event, 1, millis, &no_signals)) \
     X(epoll_pwait2, STRUCT, input, epoll_pwait2(epoll, &event, 1, &span, &no_signals)) \
-    X(select, STRUCT, input, select(FD_SETSIZE, &inputs, NULL, NULL, &micros)) \
-    X(select_forever, NONE, input, select(FD_SETSIZE, &inputs, NULL, NULL, NULL)) \
-    X(pselect, STRUCT, input, pselect(FD_SETSIZE, &inputs, NULL, NULL, &span, &no_signals)) \
-    X(sigtimedwait, STRUCT, signal, sigtimedwait(&awaited, NULL, &span)) \
+    X(select, STRUCT, input, select(FD_SETSIZE, &inputs, nullptr, nullptr, &micros)) \
+    X(select_forever, NONE, input, select(FD_SETSIZE, &inputs, nullptr, nullptr, nullptr)) \
+    X(pselect, STRUCT, input, pselect(FD_SETSIZE, &inputs, nullptr, nullptr, &span, &no_signals)) \
+    X(sigtimedwait, STRUCT, signal, sigtimedwait(&awaited, nullptr, &span)) \
     X(semtimedop, STRUCT, system_v, semtimedop(semaphores, &take, 1, &span)) \
     X(aio_suspend, NUMBER, request, aio_suspend(requests, 1, &span)) \
     X(aio_suspend64, NUMBER, request, aio_suspend64((void *)requests, 1, &span)) \
@@ -232,45 +232,45 @@ static long in_half_hours(long seconds) { return (seconds + 900) / 1800; }
     X(pthread_rwlock_timedwrlock, STRUCT, lock, pthread_rwlock_timedwrlock(&rwlock, WALL)) \
     X(pthread_rwlock_clockrdlock, STRUCT, lock, pthread_rwlock_clockrdlock(&rwlock, CLOCK_MONOTONIC, STEADY)) \
     X(pthread_rwlock_clockwrlock, STRUCT, lock, pthread_rwlock_clockwrlock(&rwlock, CLOCK_REALTIME, WALL)) \
-    X(pthread_timedjoin_np, NUMBER, thread, pthread_timedjoin_np(thread, NULL, WALL)) \
-    X(pthread_clockjoin_np, NUMBER, thread, pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, STEADY)) \
+    X(pthread_timedjoin_np, NUMBER, thread, pthread_timedjoin_np(thread, nullptr, WALL)) \
+    X(pthread_clockjoin_np, NUMBER, thread, pthread_clockjoin_np(thread, nullptr, CLOCK_MONOTONIC, STEADY)) \
     X(sem_timedwait, STRUCT, lock, sem_timedwait(&semaphore, WALL)) \
     X(sem_clockwait, STRUCT, lock, sem_clockwait(&semaphore, CLOCK_MONOTONIC, STEADY)) \
     X(mq_timedsend, STRUCT, full_queue, mq_timedsend(queue, data, 1, 0, WALL)) \
-    X(mq_timedreceive, STRUCT, empty_queue, mq_timedreceive(queue, data, 1, NULL, WALL)) \
+    X(mq_timedreceive, STRUCT, empty_queue, mq_timedreceive(queue, data, 1, nullptr, WALL)) \
     X(pause, NONE, nothing, pause()) \
     X(sigsuspend, NONE, nothing, sigsuspend(&no_signals)) \
-    X(sigwaitinfo, NONE, signal, sigwaitinfo(&awaited, NULL)) \
+    X(sigwaitinfo, NONE, signal, sigwaitinfo(&awaited, nullptr)) \
     X(semop, NONE, system_v, semop(semaphores, &take, 1)) \
     X(msgsnd, NONE, system_v, msgsnd(mailbox, &letter, sizeof letter.text, 0)) \
     X(msgrcv, NONE, system_v, msgrcv(mailbox, &letter, sizeof letter.text, 2, 0)) \
     X(read, SOCKET, input, read(ends[0], data, 1)) \
     X(readv, SOCKET, input, readv(ends[0], &part, 1)) \
     X(recv, SOCKET, input, recv(ends[0], data, 1, 0)) \
-    X(recvfrom, SOCKET, input, recvfrom(ends[0], data, 1, 0, NULL, NULL)) \
+    X(recvfrom, SOCKET, input, recvfrom(ends[0], data, 1, 0, nullptr, nullptr)) \
     X(recvmsg, SOCKET, input, recvmsg(ends[0], &message, 0)) \
     X(__read_chk, SOCKET, input, __read_chk(ends[0], data, 1, 1)) \
     X(__recv_chk, SOCKET, input, __recv_chk(ends[0], data, 1, 1, 0)) \
-    X(__recvfrom_chk, SOCKET, input, __recvfrom_chk(ends[0], data, 1, 1, 0, NULL, NULL)) \
-    X(accept, SOCKET, client, accept(ends[0], NULL, NULL) >= 0) \
-    X(accept4, SOCKET, client, accept4(ends[0], NULL, NULL, 0) >= 0) \
+    X(__recvfrom_chk, SOCKET, input, __recvfrom_chk(ends[0], data, 1, 1, 0, nullptr, nullptr)) \
+    X(accept, SOCKET, client, accept(ends[0], nullptr, nullptr) >= 0) \
+    X(accept4, SOCKET, client, accept4(ends[0], nullptr, nullptr, 0) >= 0) \
     X(write, SOCKET, output, write(ends[0], data, 1)) \
     X(writev, SOCKET, output, writev(ends[0], &part, 1)) \
     X(send, SOCKET, output, send(ends[0], data, 1, 0)) \
-    X(sendto, SOCKET, output, sendto(ends[0], data, 1, 0, NULL, 0)) \
+    X(sendto, SOCKET, output, sendto(ends[0], data, 1, 0, nullptr, 0)) \
     X(sendmsg, SOCKET, output, sendmsg(ends[0], &message, 0)) \
     X(raw_futex, STRUCT, lock, syscall(SYS_futex, &futex, FUTEX_WAIT, 0, &span)) \
-    X(raw_futex_until, STRUCT, lock, syscall(SYS_futex, &futex, FUTEX_WAIT_BITSET, 0, STEADY, NULL, -1)) \
+    X(raw_futex_until, STRUCT, lock, syscall(SYS_futex, &futex, FUTEX_WAIT_BITSET, 0, STEADY, nullptr, -1)) \
     X(raw_futex_lock, STRUCT, lock, syscall(SYS_futex, &owner, FUTEX_LOCK_PI, 0, WALL)) \
     X(raw_futexes, STRUCT, lock, syscall(449, (long[]){0, (long)&futex, 2}, 1, 0, STEADY, CLOCK_MONOTONIC)) \
     X(raw_nanosleep, STRUCT, nothing, syscall(SYS_nanosleep, &span, &unslept)) \
     X(raw_clock_nanosleep, STRUCT, nothing, syscall(SYS_clock_nanosleep, CLOCK_MONOTONIC, 0, &span, &unslept)) \
-    X(raw_sleep_until, STRUCT, nothing, syscall(SYS_clock_nanosleep, CLOCK_REALTIME, TIMER_ABSTIME, WALL, NULL)) \
-    X(raw_ppoll, STRUCT, input, syscall(SYS_ppoll, &input, 1, &span, NULL, 8L)) \
-    X(raw_pselect, STRUCT, input, syscall(SYS_pselect6, FD_SETSIZE, &inputs, NULL, NULL, &span, NULL)) \
-    X(raw_epoll_pwait, NUMBER, input, syscall(SYS_epoll_pwait, epoll, &event, 1, millis, NULL, 8L)) \
-    X(raw_epoll_pwait2, STRUCT, input, syscall(441, epoll, &event, 1, &span, NULL, 8L)) \
-    X(raw_sigtimedwait, STRUCT, signal, syscall(SYS_rt_sigtimedwait, &awaited, NULL, &span, 8L))
+    X(raw_sleep_until, STRUCT, nothing, syscall(SYS_clock_nanosleep, CLOCK_REALTIME, TIMER_ABSTIME, WALL, nullptr)) \
+    X(raw_ppoll, STRUCT, input, syscall(SYS_ppoll, &input, 1, &span, nullptr, 8L)) \
+    X(raw_pselect, STRUCT, input, syscall(SYS_pselect6, FD_SETSIZE, &inputs, nullptr, nullptr, &span, nullptr)) \
+    X(raw_epoll_pwait, NUMBER, input, syscall(SYS_epoll_pwait, epoll, &event, 1, millis, nullptr, 8L)) \
+    X(raw_epoll_pwait2, STRUCT, input, syscall(441, epoll, &event, 1, &span, nullptr, 8L)) \
+    X(raw_sigtimedwait, STRUCT, signal, syscall(SYS_rt_sigtimedwait, &awaited, nullptr, &span, 8L))
 
 #define DEFINE(name, form, object, call) static long call_##name(void) { return call; }
 CALLS(DEFINE)
@@ -313,13 +313,13 @@ static void *make_call(void *unused) {
     errno = UNTOUCHED;
     long result = call->make();
     int error = errno;
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, nullptr);
     uint64_t mask;
-    syscall(SYS_rt_sigprocmask, SIG_BLOCK, NULL, &mask, sizeof mask);
+    syscall(SYS_rt_sigprocmask, SIG_BLOCK, nullptr, &mask, sizeof mask);
     printf(" result %ld, errno %d, mask %lx, events %d %d, left %ld %ld %ld", result, error, mask, input.revents,
            FD_ISSET(ends[0], &inputs), in_half_hours(span.tv_sec), in_half_hours(micros.tv_sec),
            in_half_hours(unslept.tv_sec));
-    return NULL;
+    return nullptr;
 }
 
 static bool is_asleep_or_gone(char state) { return state == 'S' || !state; }
@@ -333,7 +333,7 @@ static void start(int64_t timeout) {
     millis = length / MILLISECOND;
     seconds = length / SECOND;
     call->block();
-    pthread_create(&waiter, NULL, make_call, NULL);
+    pthread_create(&waiter, nullptr, make_call, nullptr);
     await_waiter();
     wake(getpid(), waiter_id);
     await_waiter();
@@ -398,7 +398,7 @@ static void is_restarted(void) { interrupt(count_signal, SA_RESTART); }
 static void fork_and_wait(int signal) {
     pid_t child = _Fork();
     struct timespec time = to_timespec(read_clock(CLOCK_MONOTONIC) + MILLISECOND);
-    clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, NULL);
+    clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, nullptr);
     if (!child) _exit(0);
     show_exit(child);
     handled++;
@@ -425,7 +425,7 @@ static void outlasts_fork(void) {
     int64_t begin = read_clock(CLOCK_MONOTONIC);
     start(unit);
     if (!fork()) _exit(usleep(unit / 2000));
-    wait(NULL);
+    wait(nullptr);
     join();
     show_duration(begin, unit);
 }
