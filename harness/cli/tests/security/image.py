@@ -15,7 +15,7 @@ image, script = sys.argv[1:]
 python = os.path.realpath(sys.executable)
 stdlib, packages = Path(os.__file__).parent, Path(sysconfig.get_path("platlib"))
 
-files = {python, "/bin/sh"}
+files = {python, "/bin/sh", "/etc/ld.so.cache"}
 for root in (stdlib, packages):
     for directory, children, names in os.walk(root):
         used = lambda name: not UNUSED.search(f"{directory}/{name}".removeprefix(str(root)))
