@@ -9,6 +9,9 @@
     <version>4.2.1</version>
     <relativePath/>
   </parent>
+  <properties>
+    <java.version>25</java.version>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>org.springframework.boot</groupId>

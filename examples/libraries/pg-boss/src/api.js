@@ -1,5 +1,5 @@
 import express from "express";
-import PgBoss from "pg-boss";
+import { PgBoss } from "pg-boss";
 import { connectionString, inTransaction } from "./database.js";
 
 // Maintenance and schedules are left to the workers.

@@ -1,4 +1,4 @@
-import PgBoss from "pg-boss";
+import { PgBoss } from "pg-boss";
 import { connectionString, pool } from "./database.js";
 
 await pool.query(`

@@ -1,4 +1,4 @@
-import PgBoss from "pg-boss";
+import { PgBoss } from "pg-boss";
 import { connectionString } from "./database.js";
 import { shipOrder } from "./shipping.js";
 

@@ -1,7 +1,7 @@
 # Graphile Worker 0.16 and later. A permanently failed job stays in the table, unlocked.
 # There is no `job_name`, because a row has only the number of its task.
 library: Graphile Worker
-versions: "0.16 and 0.17"
+versions: "0.16 to 0.18"
 commands: [graphile-worker]
 default_queue: jobs
 is_concurrent: true

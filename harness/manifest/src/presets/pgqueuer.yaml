@@ -1,6 +1,6 @@
 # Finished jobs are moved from the queue's table to a log table.
 library: PgQueuer
-versions: "1"
+versions: "1 and 2"
 commands: [pgq run]
 default_queue: jobs
 is_concurrent: true

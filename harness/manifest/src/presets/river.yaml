@@ -1,6 +1,6 @@
 # All of River's queues and priorities share one table.
 library: River
-versions: "0.51"
+versions: "0.51 and 0.52"
 default_queue: jobs
 is_concurrent: true
 postgres:
