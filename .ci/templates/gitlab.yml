@@ -1,6 +1,6 @@
 # A GitLab CI job to extend. See "GitLab CI" in docs/guides/ci.md.
 .rehearse:
-  image: python:3.12-bookworm
+  image: python:3.15-bookworm
   variables:
     # Path or URL of the wheel to install. A path can contain `*`.
     REHEARSAL_WHEEL: tools/rehearsal_cli-*.whl

@@ -23,9 +23,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@1.95
-        with:
-          components: clippy, rustfmt
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.stage }}
@@ -47,7 +45,7 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
       - run: cargo rehearse mutate --targeted-only --check
         if: ${{ !cancelled() }}

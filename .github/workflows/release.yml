@@ -16,7 +16,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: ./.github/actions/toolchains
       - run: .ci/release/build
       - run: .ci/release/test
       - name: Check the action
@@ -33,7 +33,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: ./.github/actions/toolchains
       - run: cargo package --locked --package 'rehearsal*'
 
   draft:
