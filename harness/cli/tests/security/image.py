@@ -13,7 +13,7 @@ from pathlib import Path
 UNUSED = re.compile(r"/(test|site-packages|idlelib|ensurepip|pip|setuptools|config-[^/]*)(/|$)|\.opt-\d\.pyc$")
 image, script = sys.argv[1:]
 python = os.path.realpath(sys.executable)
-stdlib, packages = Path(os.__file__).parent, Path(sysconfig.get_path("platlib"))
+stdlib, packages = Path(os.__file__).resolve().parent, Path(sysconfig.get_path("platlib"))
 
 files = {python, "/bin/sh", "/etc/ld.so.cache"}
 for root in (stdlib, packages):
