@@ -177,7 +177,7 @@ impl Files {
                     continue;
                 };
                 let moved = target.join(name);
-                if moved == path
+                if leads_to(&tree, &moved, &path)
                     || self.is_from_startup(&path)
                     || rehearsal_inputs::is_ignored(&path)
                 {
@@ -388,8 +388,32 @@ impl Files {
     }
 }
 
+/// Returns whether `path` is `file` or a link to it. The checkout of an old version has links to what Git
+/// ignores, so both versions may already share an upload.
+fn leads_to(tree: &Tree, path: &Path, file: &Path) -> bool {
+    path == file || tree.resolve(path, true) == file
+}
+
 /// Returns the path in a variable of the harness, if it is absolute.
 fn absolute_variable(registry: &Registry, name: &str) -> Option<PathBuf> {
     let path = PathBuf::from(registry.environment().get(OsStr::new(name))?);
     path.is_absolute().then_some(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_linked_directory_shares_its_files() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("new/media")).unwrap();
+        fs::create_dir_all(root.path().join("old/uploads")).unwrap();
+        std::os::unix::fs::symlink("/new/media", root.path().join("old/media")).unwrap();
+        let tree = Tree::new(root.path());
+        let leads = |path, file| leads_to(&tree, Path::new(path), Path::new(file));
+        assert!(leads("/old/media/a.png", "/new/media/a.png"));
+        assert!(leads("/new/media/a.png", "/new/media/a.png"));
+        assert!(!leads("/old/uploads/a.png", "/new/uploads/a.png"));
+    }
 }
