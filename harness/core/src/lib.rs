@@ -27,6 +27,7 @@ pub mod normalized;
 pub mod private_dir;
 pub mod redact;
 pub mod rows;
+pub mod run_directory;
 pub mod secret;
 pub mod sql;
 pub mod stack_trace;

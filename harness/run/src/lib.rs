@@ -5,7 +5,6 @@
 //! code. This crate has those mechanisms. It knows nothing about Gherkin or crash points.
 
 pub mod accepted;
-mod directory;
 mod exit;
 pub mod finding;
 mod hints;
@@ -15,10 +14,10 @@ pub mod scheduler;
 pub mod shards;
 mod spare_cpu;
 
-pub use directory::RunDirectory;
 pub use exit::Exit;
 pub use hints::{command_line, explain_hints, quote};
 pub use interrupt::Interrupt;
 pub use keep::{Keep, KeepError};
+pub use rehearsal_core::run_directory::RunDirectory;
 pub use scheduler::{Scheduler, Slot};
 pub use shards::Shard;

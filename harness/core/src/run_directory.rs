@@ -5,8 +5,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use rehearsal_core::private_dir::create_output_dir;
+use crate::private_dir::create_output_dir;
 
+const LATEST: &str = "latest";
 const IGNORE_FILE: &str = ".gitignore";
 const IGNORE_ALL: &str = "# Written by rehearse. Reports can hold private data.\n*\n";
 
@@ -54,6 +55,17 @@ impl RunDirectory {
         }
     }
 
+    /// Returns whether `path` is the directory of a run, even one that is gone, or the link to the latest one.
+    pub fn is_at(path: &Path) -> bool {
+        let target = path.ends_with(LATEST).then(|| fs::read_link(path).ok());
+        let run = target.flatten().map(|target| path.with_file_name(target));
+        let run = run.as_deref().unwrap_or(path);
+        // A directory of releases can have such names too.
+        let is_marked =
+            || fs::read(run.join(IGNORE_FILE)).is_ok_and(|text| text == IGNORE_ALL.as_bytes());
+        Self::has_run_name(run) && (is_marked() || !run.exists())
+    }
+
     /// Returns whether `path` has a name such as `20250131-142500-a1b2c3`. The name starts with the
     /// date and the time, so sorting by name puts the oldest run first.
     pub fn has_run_name(path: &Path) -> bool {
@@ -80,7 +92,7 @@ fn ignore_in_git(directory: &Path) -> io::Result<()> {
 
 /// Returns whether `path` is a run or the link to the latest one.
 fn is_own(path: &Path) -> bool {
-    RunDirectory::has_run_name(path) || path.ends_with("latest")
+    RunDirectory::has_run_name(path) || path.ends_with(LATEST)
 }
 
 #[cfg(test)]
@@ -98,6 +110,20 @@ mod tests {
         assert!(is_ignored(&own));
         drop(RunDirectory::create(&root.path().join(RUN)).unwrap());
         assert!(is_ignored(&root.path().join(RUN)) && !is_ignored(root.path()));
+    }
+
+    #[test]
+    fn the_name_alone_does_not_make_a_run() {
+        let root = tempfile::tempdir().unwrap();
+        let [reports, releases] = ["reports", "releases"].map(|name| root.path().join(name));
+        drop(RunDirectory::create(&reports.join(RUN)).unwrap());
+        fs::create_dir_all(releases.join(RUN)).unwrap();
+        for (directory, is_run) in [(reports, true), (releases, false)] {
+            std::os::unix::fs::symlink(RUN, directory.join(LATEST)).unwrap();
+            let found = [RUN, LATEST].map(|name| RunDirectory::is_at(&directory.join(name)));
+            assert_eq!(found, [is_run; 2]);
+            assert!(!RunDirectory::is_at(&directory));
+        }
     }
 
     #[test]
