@@ -8,9 +8,9 @@
 //! | `FILE/.rehearse/loaded` | This process has loaded `FILE`, and will report each of its functions that runs. |
 //! | `FILE/.rehearse/LINE` | The function that starts at `LINE` has run. |
 //! | `DIRECTORY/.rehearse/searched` | One listing of `DIRECTORY` only looks for modules. |
-//! | `FILE/.rehearse/untraced` | Functions of `FILE` may run without a report. |
-//! | `/.rehearse/deferred` | This process sends the other reports only at its exit, or on `SIGWINCH`. |
-//! | `/.rehearse/flushed` | It has just sent them. |
+//!
+//! A file without such a report counts as a whole. So does each file of Node.js, which could tell only at its
+//! exit which functions have run.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
@@ -19,20 +19,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 const REPORT: &str = ".rehearse";
 /// The extensions of the files that a hook can load.
-const SOURCES: [&str; 5] = ["py", "rb", "js", "cjs", "mjs"];
+const SOURCES: [&str; 2] = ["py", "rb"];
 
 /// What a process has done with a path, whether or not a file was there. A later variant outweighs
 /// an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileUse {
-    /// It has run the file, or asked for its metadata.
+    /// It has asked for the metadata of the file, changed that, or removed the file.
     #[default]
     Checked,
     /// It has only added to the end of the file, as to a log.
     Appended,
     Written,
-    /// It has opened the file or directory for reading.
+    /// It has run the file, or opened the file or directory for reading.
     Read,
+    /// It has given the file or directory another name, under which it can be read without a note.
+    Renamed,
+    /// It has made a symbolic link to the path. The link exists only in its own view of the files.
+    Linked,
 }
 
 /// What all processes of a log have done with one path.
@@ -41,11 +45,8 @@ pub struct FileNote {
     pub usage: FileUse,
     /// The first lines of the functions that have run.
     pub lines: BTreeSet<u32>,
-    /// The number of uses that no hook has explained. A source file counts once for each process.
+    /// The number of uses that no hook has explained. To load a source file counts once for each process.
     unexplained: i64,
-    /// Whether a process that defers its reports has used the file, which is explained only if it was loaded.
-    is_deferred: bool,
-    is_loaded: bool,
 }
 
 impl FileNote {
@@ -61,7 +62,14 @@ impl FileNote {
     /// Returns whether a source file was only loaded by processes with a hook, or a directory was only
     /// searched for modules.
     pub fn is_explained(&self) -> bool {
-        self.unexplained <= 0 && (self.is_loaded || !self.is_deferred)
+        self.unexplained <= 0
+    }
+
+    /// Adds the uses of `other`, which is the note for another path to the same file.
+    pub fn merge(&mut self, other: &Self) {
+        self.usage = self.usage.max(other.usage);
+        self.lines.extend(&other.lines);
+        self.unexplained = self.unexplained.max(0) + other.unexplained.max(0);
     }
 }
 
@@ -81,10 +89,6 @@ pub struct FileLog {
 struct Shared {
     paths: HashSet<Arc<Path>>,
     logs: BTreeMap<usize, Notes>,
-    /// The processes that have deferred reports.
-    unflushed: BTreeSet<i32>,
-    /// Those that have sent them.
-    flushed: BTreeSet<i32>,
     branches: usize,
 }
 
@@ -92,7 +96,6 @@ struct Shared {
 struct Notes {
     files: HashMap<Arc<Path>, FileNote>,
     has_gaps: bool,
-    lacks_reports: bool,
 }
 
 impl FileLog {
@@ -112,41 +115,13 @@ impl FileLog {
         let mut shared = self.shared();
         let notes = shared.logs.entry(self.index).or_default();
         let files = notes.files.iter();
-        let files = files.map(|(path, note)| {
-            let mut note = note.clone();
-            note.is_loaded &= !notes.lacks_reports;
-            (path.to_path_buf(), note)
-        });
+        let files = files.map(|(path, note)| (path.to_path_buf(), note.clone()));
         (!notes.has_gaps).then(|| files.collect())
     }
 
     /// Records that a process may have used a file without a note.
     pub fn record_gap(&self) {
         self.shared().logs.entry(self.index).or_default().has_gaps = true;
-    }
-
-    /// Returns whether any process has deferred reports.
-    pub fn has_deferred_reports(&self) -> bool {
-        !self.shared().unflushed.is_empty()
-    }
-
-    /// Returns whether the process with this ID has deferred reports.
-    pub fn awaits_reports(&self, process: i32) -> bool {
-        self.shared().unflushed.contains(&process)
-    }
-
-    /// Expects further reports from a process that has sent its deferred ones, and now runs another test.
-    pub fn await_more_reports(&self, process: i32) {
-        let mut shared = self.shared();
-        if shared.flushed.remove(&process) {
-            shared.unflushed.insert(process);
-        }
-    }
-
-    /// Records that such a process has not answered. Each file that it may have loaded then counts as a whole.
-    pub fn record_missing_reports(&self) {
-        let mut shared = self.shared();
-        shared.logs.entry(self.index).or_default().lacks_reports = true;
     }
 
     fn update(&self, path: &Path, change: impl FnOnce(&mut FileNote)) {
@@ -171,16 +146,6 @@ pub struct FileLogWriter {
     log: FileLog,
     /// The source files that each process has used, and whether it has loaded them.
     sources: HashMap<(i32, PathBuf), bool>,
-    /// The processes that defer their reports.
-    deferring: BTreeSet<i32>,
-}
-
-impl Drop for FileLogWriter {
-    fn drop(&mut self) {
-        // These processes are gone, and others can get their IDs.
-        let unflushed = &mut self.log.shared().unflushed;
-        unflushed.retain(|process| !self.deferring.contains(process));
-    }
 }
 
 impl FileLogWriter {
@@ -188,7 +153,6 @@ impl FileLogWriter {
         Self {
             log,
             sources: HashMap::new(),
-            deferring: BTreeSet::new(),
         }
     }
 
@@ -199,48 +163,35 @@ impl FileLogWriter {
         }
         let extension = path.extension().and_then(OsStr::to_str);
         let is_source = extension.is_some_and(|extension| SOURCES.contains(&extension));
-        let is_deferred = is_source && self.deferring.contains(&process);
         let key = (process, path);
-        // Python only checks a source file if its compiled form is up to date.
-        let counts = if is_source {
-            !is_deferred && !self.sources.contains_key(&key)
-        } else {
-            usage == FileUse::Read
+        let is_read = usage >= FileUse::Read;
+        let counts = match self.sources.get(&key) {
+            // Python only checks a source file if its compiled form is up to date.
+            None if is_source => true,
+            // A file that is opened again after it was loaded may be read as data.
+            Some(is_loaded) => is_read && *is_loaded,
+            None => is_read,
         };
         self.log.update(&key.1, |note| {
             note.usage = note.usage.max(usage);
             note.unexplained += i64::from(counts);
-            note.is_deferred |= is_deferred;
         });
-        if is_source && counts {
-            self.sources.insert(key, false);
+        if is_source {
+            self.sources.entry(key).or_insert(false);
         }
     }
 
     fn note_report(&mut self, process: i32, path: &Path, word: &str) {
         let explained = match word {
-            "deferred" => {
-                self.deferring.insert(process);
-                self.log.shared().unflushed.insert(process);
-                return;
-            }
-            "flushed" => {
-                let mut shared = self.log.shared();
-                shared.unflushed.remove(&process);
-                shared.flushed.insert(process);
-                return;
-            }
             "loaded" => {
                 let known = self.sources.insert((process, path.to_owned()), true);
                 i64::from(known == Some(false))
             }
             "searched" => 1,
-            "untraced" => -1,
             _ => 0,
         };
         self.log.update(path, |note| {
             note.unexplained -= explained;
-            note.is_loaded |= word == "loaded";
             note.lines.extend(word.parse::<u32>());
         });
     }
@@ -269,19 +220,21 @@ mod tests {
 
     #[test]
     fn a_source_file_is_explained_if_each_process_that_uses_it_has_loaded_it() {
-        let mut uses = vec![
+        let uses = [
             (1, "", Checked),
             (1, "", Read),
             (1, "/.rehearse/loaded", Checked),
             (1, "/.rehearse/loaded", Checked),
-            (1, "", Read),
+            (1, "", Checked),
             (2, "/.rehearse/12", Checked),
         ];
         let note = note_of("/app/jobs.py", &uses);
         assert!(note.is_explained());
         assert_eq!(note.lines, [12].into());
-        uses.push((3, "", Checked));
-        assert!(!note_of("/app/jobs.py", &uses).is_explained());
+        for further in [(3, "", Checked), (1, "", Read)] {
+            let uses = [&uses[..], &[further]].concat();
+            assert!(!note_of("/app/jobs.py", &uses).is_explained());
+        }
     }
 
     #[test]
@@ -294,31 +247,6 @@ mod tests {
         assert!(note_of("/app", &uses).is_explained());
         uses.push((1, "", Read));
         assert!(!note_of("/app", &uses).is_explained());
-    }
-
-    #[test]
-    fn a_deferred_report_explains_a_file_unless_another_is_missing() {
-        let log = FileLog::default();
-        let mut writer = FileLogWriter::new(log.clone());
-        let is_explained = |path| log.notes().unwrap()[Path::new(path)].is_explained();
-        // The second process is killed by a fault.
-        for process in [1, 2] {
-            for path in ["/.rehearse/deferred", "/app.js", "/served.js"] {
-                writer.note(process, path.into(), Read);
-            }
-        }
-        assert!(log.awaits_reports(1));
-        for path in ["/app.js/.rehearse/loaded", "/.rehearse/flushed"] {
-            writer.note(1, path.into(), Checked);
-        }
-        assert!(!log.awaits_reports(1));
-        for process in [1, 3] {
-            log.await_more_reports(process);
-        }
-        assert!(log.awaits_reports(1) && !log.awaits_reports(3));
-        assert_eq!(["/app.js", "/served.js"].map(is_explained), [true, false]);
-        log.record_missing_reports();
-        assert!(!is_explained("/app.js"));
     }
 
     #[test]

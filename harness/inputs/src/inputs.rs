@@ -2,38 +2,35 @@
 //!
 //! | Use | The result depends on |
 //! |---|---|
-//! | A path was looked for, or only written | Whether it exists |
+//! | Any | Whether the file exists, its type and its mode |
+//! | A link was followed | Its target |
 //! | A file was read or checked | Its content |
 //! | A source file was loaded at startup | Its top level, and the functions that ran |
 //! | A job ran another function of that file | Its content |
 //! | A directory was listed | Its entries, or only its modules if imports have listed it |
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::time::SystemTime;
-use std::{fmt, io};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, SystemTime};
+use std::{fmt, fs, io};
 
 use rehearsal_containment::{FileNote, FileNotes, FileUse};
 use serde::{Deserialize, Serialize};
 
-use crate::checkout::{Checkout, is_ignored};
+use crate::checkout::{Checkout, End, relative};
+use crate::used::used_files;
 
-/// These show the kernel's state, or differ between equal machines. The harness looks up names itself.
-const MACHINE: [&str; 8] = [
-    "/dev",
-    "/proc",
-    "/sys",
-    "/etc/hostname",
-    "/etc/hosts",
-    "/etc/ld.so.cache",
-    "/etc/machine-id",
-    "/etc/resolv.conf",
-];
+/// The bits of a mode that depend on the umask with which a checkout was made.
+const UMASK: u32 = 0o022;
 
 /// What some processes have found in the files that they used.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Inputs {
-    /// The paths in the project are relative, so that another checkout has the same ones.
+    /// The root of the checkout in which the processes ran.
+    root: PathBuf,
+    /// The paths in the repository start at the root, so that another checkout has the same ones.
     files: BTreeMap<PathBuf, Fingerprint>,
 }
 
@@ -41,7 +38,16 @@ pub struct Inputs {
 #[serde(rename_all = "kebab-case")]
 enum Fingerprint {
     Missing,
-    Present,
+    /// A digest of the target.
+    Link(String),
+    /// The type and the mode of a file, and the part that matters.
+    Found(u32, Part),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Part {
+    None,
     Entries(BTreeSet<String>),
     Modules(BTreeSet<String>),
     Content(String),
@@ -53,17 +59,7 @@ enum Fingerprint {
 struct Source {
     content: String,
     top: String,
-    plain: BTreeMap<String, String>,
     bodies: BTreeMap<String, String>,
-}
-
-/// How a checkout compares with some [`Inputs`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Freshness {
-    Same,
-    /// Source files differ, but only in functions that have not run.
-    Edited,
-    Stale(Change),
 }
 
 /// The first difference that makes a result stale.
@@ -71,6 +67,7 @@ pub enum Freshness {
 pub enum Change {
     Added(PathBuf),
     Removed(PathBuf),
+    Mode(PathBuf),
     Content(PathBuf),
     TopLevel(PathBuf),
     /// The body of a function that has run. Its name is empty if it has none.
@@ -82,6 +79,7 @@ impl fmt::Display for Change {
         match self {
             Self::Added(path) => write!(f, "{} is new", path.display()),
             Self::Removed(path) => write!(f, "{} is gone", path.display()),
+            Self::Mode(path) => write!(f, "the mode of {} has changed", path.display()),
             Self::TopLevel(path) => write!(f, "the top level of {} has changed", path.display()),
             Self::Function(path, name) if !name.is_empty() => {
                 write!(f, "`{name}` in {} has changed", path.display())
@@ -95,14 +93,28 @@ impl fmt::Display for Change {
 
 impl Inputs {
     /// Looks at the files in the `notes` of the run with the ID `run`.
-    pub fn new(notes: &FileNotes, run: &str, checkout: &mut Checkout) -> Self {
-        let files = relevant(notes, run, checkout.root().to_owned()).map(|(path, note)| {
-            let source = Source::read(&path, note, checkout).map(Fingerprint::Source);
-            let fingerprint = source.unwrap_or_else(|| Fingerprint::read(&path, note, checkout));
-            (path, fingerprint)
-        });
+    ///
+    /// # Errors
+    /// If the processes may have read more files than can be compared.
+    pub fn new(notes: &FileNotes, run: &str, checkout: &mut Checkout) -> io::Result<Self> {
+        let mut inputs = Self::empty(checkout);
+        for (file, note) in used_files(notes, run, checkout)? {
+            let path = checkout.name_of(&file);
+            let mut fingerprint = Fingerprint::read(&path, &note, checkout);
+            if let Fingerprint::Found(_, part @ Part::Content(_)) = &mut fingerprint
+                && let Some(source) = Source::read(&path, &note, checkout)
+            {
+                *part = Part::Source(source);
+            }
+            inputs.files.insert(path, fingerprint);
+        }
+        Ok(inputs)
+    }
+
+    fn empty(checkout: &Checkout) -> Self {
         Self {
-            files: files.collect(),
+            root: checkout.root().to_owned(),
+            files: BTreeMap::new(),
         }
     }
 
@@ -110,120 +122,196 @@ impl Inputs {
     ///
     /// A job depends on the whole of each file in which it has run a function of its own. That covers
     /// names that it looks up at run time, and costs few reruns more than a choice by function would.
-    #[must_use]
-    pub fn additions(&self, notes: &FileNotes, run: &str, checkout: &mut Checkout) -> Self {
-        let mut files = BTreeMap::new();
-        for (path, note) in relevant(notes, run, checkout.root().to_owned()) {
+    ///
+    /// # Errors
+    /// See [`Self::new`].
+    pub fn additions(
+        &self,
+        notes: &FileNotes,
+        run: &str,
+        checkout: &mut Checkout,
+    ) -> io::Result<Self> {
+        let mut additions = Self::empty(checkout);
+        for (file, note) in used_files(notes, run, checkout)? {
+            let path = checkout.name_of(&file);
             let shared = self.files.get(&path);
-            if let Some(Fingerprint::Source(startup)) = shared
-                && Source::read(&path, note, checkout).is_some_and(|own| {
-                    own.bodies
-                        .keys()
-                        .all(|key| startup.bodies.contains_key(key))
-                })
+            if let Some(Fingerprint::Found(_, Part::Source(startup))) = shared
+                && startup.covers(&path, &note, checkout)
             {
                 continue;
             }
-            let own = Fingerprint::read(&path, note, checkout);
+            let own = Fingerprint::read(&path, &note, checkout);
             if shared != Some(&own) {
-                files.insert(path, own);
+                additions.files.insert(path, own);
             }
         }
-        Self { files }
+        Ok(additions)
+    }
+
+    /// Returns a file in `notes` whose content none of the `known` inputs covers.
+    ///
+    /// # Errors
+    /// See [`Self::new`].
+    pub fn find_unknown(
+        known: &[&Self],
+        notes: &FileNotes,
+        run: &str,
+        checkout: &mut Checkout,
+    ) -> io::Result<Option<PathBuf>> {
+        // The old version of a rollout reaches the packages of the new one through links.
+        let root = checkout.root().to_owned();
+        let reached = LazyCell::new(|| {
+            let names = known.iter().flat_map(|inputs| inputs.files.keys());
+            let reached = names.filter_map(|name| {
+                let file = root.join(name).canonicalize().ok()?;
+                Some((file, name))
+            });
+            reached.collect::<BTreeMap<_, _>>()
+        });
+        for (file, note) in used_files(notes, run, checkout)? {
+            let path = checkout.name_of(&file);
+            let has_content = checkout.link(&path).is_none()
+                && checkout
+                    .metadata(&path)
+                    .is_some_and(|found| found.is_file())
+                && note.usage != FileUse::Written;
+            let mut is_covered = |name: &Path| {
+                let mut all = known.iter().filter_map(|inputs| inputs.files.get(name));
+                all.any(|fingerprint| match fingerprint {
+                    Fingerprint::Found(_, Part::Source(source)) => {
+                        source.covers(name, &note, checkout)
+                    }
+                    _ => true,
+                })
+            };
+            if has_content
+                && !is_covered(&path)
+                && !reached.get(&file).is_some_and(|name| is_covered(name))
+            {
+                return Ok(Some(path));
+            }
+        }
+        Ok(None)
     }
 
     /// Checks that the processes have seen the files as they are recorded here.
     ///
     /// # Errors
     /// Names a file that has changed since the processes `started`.
-    pub fn check_unchanged_since(
-        &self,
-        started: SystemTime,
-        checkout: &Checkout,
-    ) -> io::Result<()> {
-        let read = self.files.iter().filter(|(_, fingerprint)| {
-            matches!(
-                fingerprint,
-                Fingerprint::Content(_) | Fingerprint::Source(_)
-            )
-        });
-        let mut paths = read.map(|(path, _)| path);
-        match paths.find(|path| checkout.has_changed_since(path, started)) {
-            Some(path) => Err(io::Error::other(format!(
-                "{} changed during the run",
-                path.display()
-            ))),
-            None => Ok(()),
+    pub fn check_unchanged_since(&self, started: SystemTime) -> io::Result<()> {
+        for (path, fingerprint) in &self.files {
+            let found = |path: &Path| fs::symlink_metadata(self.root.join(path)).ok();
+            let is_new = |path: &PathBuf| {
+                found(path).is_some_and(|found| found.created().ok() > Some(started))
+            };
+            let changed = match fingerprint {
+                Fingerprint::Missing | Fingerprint::Found(_, Part::None) => None,
+                Fingerprint::Found(_, Part::Entries(names) | Part::Modules(names)) => {
+                    names.iter().map(|name| path.join(name)).find(is_new)
+                }
+                Fingerprint::Link(_)
+                | Fingerprint::Found(_, Part::Content(_) | Part::Source(_)) => {
+                    let is_changed = found(path).is_some_and(|found| changed_at(&found) > started);
+                    is_changed.then(|| path.clone())
+                }
+            };
+            if let Some(path) = changed {
+                let path = path.display();
+                return Err(io::Error::other(format!("{path} changed during the run")));
+            }
         }
+        Ok(())
     }
 
     /// Compares these inputs with the files in `checkout`.
-    pub fn compare(&self, checkout: &mut Checkout) -> Freshness {
-        let mut freshness = Freshness::Same;
+    pub fn find_change(&self, checkout: &mut Checkout) -> Option<Change> {
         // A file of the project is the better explanation, and a relative path sorts last.
-        for (path, fingerprint) in self.files.iter().rev() {
-            match fingerprint.compare(path, checkout) {
-                Freshness::Same => {}
-                Freshness::Edited => freshness = Freshness::Edited,
-                stale @ Freshness::Stale(_) => return stale,
-            }
+        self.files.iter().rev().find_map(|(path, fingerprint)| {
+            let change = fingerprint.find_change(path, checkout);
+            change.or_else(|| fingerprint.find_change(&self.counterpart(path, checkout)?, checkout))
+        })
+    }
+
+    /// Returns the other file that a `path` outside the repository may mean in a checkout at another place.
+    /// The processes may have found it from the root, as with `../libs`.
+    fn counterpart(&self, path: &Path, checkout: &mut Checkout) -> Option<PathBuf> {
+        if path.is_relative() || self.root == checkout.root() {
+            return None;
         }
-        freshness
+        let from_root = relative(path, &self.root);
+        let parts = from_root.components();
+        let ups = parts.clone().filter(|part| *part == Component::ParentDir);
+        let neighbor: PathBuf = parts.clone().take(ups.count() + 1).collect();
+        checkout.metadata(&neighbor)?;
+        let End::File(file) = checkout.follow(&neighbor).end else {
+            return None;
+        };
+        (!path.starts_with(file)).then_some(from_root)
     }
 }
 
-/// Returns the notes that a result can depend on, with the paths as [`Inputs`] keeps them.
-fn relevant<'a>(
-    notes: &'a FileNotes,
-    run: &'a str,
-    root: PathBuf,
-) -> impl Iterator<Item = (PathBuf, &'a FileNote)> {
-    notes.iter().filter_map(move |(path, note)| {
-        let own = path.strip_prefix(&root).ok();
-        let is_machine = own.is_none() && MACHINE.iter().any(|top| path.starts_with(top));
-        // Resolving a path checks each directory above it.
-        let is_above = root.starts_with(path) && note.usage != FileUse::Read;
-        // The harness's own files, such as its certificate, are new in each run.
-        let is_harness = path.to_string_lossy().contains(run);
-        let path = own.unwrap_or(path);
-        let is_log = note.usage == FileUse::Appended;
-        (!is_machine && !is_above && !is_harness && !is_log && !is_ignored(path))
-            .then(|| (path.to_owned(), note))
-    })
+/// Returns the time of the last change. Unlike the time of modification, no program can set it.
+fn changed_at(file: &fs::Metadata) -> SystemTime {
+    let seconds = Duration::from_secs(file.ctime().try_into().unwrap_or_default());
+    let nanoseconds = Duration::from_nanos(file.ctime_nsec().try_into().unwrap_or_default());
+    SystemTime::UNIX_EPOCH + seconds + nanoseconds
 }
 
 impl Fingerprint {
     fn read(path: &Path, note: &FileNote, checkout: &mut Checkout) -> Self {
-        let Some(metadata) = checkout.metadata(path) else {
+        if let Some(link) = Self::read_link(path, checkout) {
+            return link;
+        }
+        let Some(found) = checkout.metadata(path) else {
             return Self::Missing;
         };
-        match (metadata.is_dir(), note.usage) {
-            (true, FileUse::Read) if note.is_explained() => Self::Modules(checkout.modules(path)),
-            (true, FileUse::Read) => Self::Entries(checkout.entries(path)),
-            (true, _) | (false, FileUse::Written) => Self::Present,
-            (false, _) => checkout.digest(path).map_or(Self::Present, Self::Content),
-        }
+        let is_read = note.usage >= FileUse::Read;
+        let part = match found.is_dir() {
+            true if is_read && note.is_explained() => Part::Modules(checkout.modules(path)),
+            true if is_read => Part::Entries(checkout.entries(path)),
+            false if note.usage != FileUse::Written => {
+                checkout.digest(path).map_or(Part::None, Part::Content)
+            }
+            _ => Part::None,
+        };
+        Self::Found(found.mode() & !UMASK, part)
     }
 
-    fn compare(&self, path: &Path, checkout: &mut Checkout) -> Freshness {
-        let change = match (self, checkout.metadata(path)) {
-            (Self::Missing, None) | (Self::Present, Some(_)) => None,
-            (Self::Missing, Some(_)) => Some(Change::Added(path.to_owned())),
-            (_, None) => Some(Change::Removed(path.to_owned())),
-            (Self::Entries(names), _) => compare_names(path, names, &checkout.entries(path)),
-            (Self::Modules(names), _) => compare_names(path, names, &checkout.modules(path)),
-            (Self::Content(content) | Self::Source(Source { content, .. }), _)
+    fn read_link(path: &Path, checkout: &mut Checkout) -> Option<Self> {
+        let target = checkout.link(path)?;
+        Some(Self::Link(checkout.digest_text(&target.to_string_lossy())))
+    }
+
+    fn find_change(&self, path: &Path, checkout: &mut Checkout) -> Option<Change> {
+        let change: fn(PathBuf) -> Change = match (self, checkout.metadata(path)) {
+            (Self::Link(_), _) if Self::read_link(path, checkout).as_ref() == Some(self) => {
+                return None;
+            }
+            (Self::Missing, None) => return None,
+            (Self::Missing, Some(_)) => Change::Added,
+            (Self::Link(_), _) => Change::Content,
+            (Self::Found(..), None) => Change::Removed,
+            (Self::Found(mode, _), Some(found)) if found.mode() & !UMASK != *mode => Change::Mode,
+            (Self::Found(_, part), Some(_)) => return part.find_change(path, checkout),
+        };
+        Some(change(path.to_owned()))
+    }
+}
+
+impl Part {
+    fn find_change(&self, path: &Path, checkout: &mut Checkout) -> Option<Change> {
+        match self {
+            Self::None => None,
+            Self::Entries(names) => compare_names(path, names, &checkout.entries(path)),
+            Self::Modules(names) => compare_names(path, names, &checkout.modules(path)),
+            Self::Content(content) | Self::Source(Source { content, .. })
                 if checkout.digest(path).as_ref() == Some(content) =>
             {
                 None
             }
-            (Self::Content(_), _) => Some(Change::Content(path.to_owned())),
-            (Self::Source(source), _) => {
-                let change = source.find_change(path, checkout);
-                return change.map_or(Freshness::Edited, Freshness::Stale);
-            }
-        };
-        change.map_or(Freshness::Same, Freshness::Stale)
+            Self::Content(_) => Some(Change::Content(path.to_owned())),
+            Self::Source(source) => source.find_change(path, checkout),
+        }
     }
 }
 
@@ -246,21 +334,23 @@ impl Source {
         Some(Self {
             content: checkout.digest(path)?,
             top: outline.top.clone(),
-            plain: outline.plain.clone(),
             bodies: bodies
                 .map(|(key, function)| (key.clone(), function.body.clone()))
                 .collect(),
         })
     }
 
+    /// Returns whether no other function has run according to `note`.
+    fn covers(&self, path: &Path, note: &FileNote, checkout: &mut Checkout) -> bool {
+        Self::read(path, note, checkout)
+            .is_some_and(|other| other.bodies.keys().all(|key| self.bodies.contains_key(key)))
+    }
+
     fn find_change(&self, path: &Path, checkout: &mut Checkout) -> Option<Change> {
         let Some(outline) = checkout.outline(path) else {
             return Some(Change::Content(path.to_owned()));
         };
-        // Another module may import a plain function, so each must stay.
-        let mut plain = self.plain.iter();
-        if outline.top != self.top || plain.any(|(name, old)| outline.plain.get(name) != Some(old))
-        {
+        if outline.top != self.top {
             return Some(Change::TopLevel(path.to_owned()));
         }
         let (key, _) = self.bodies.iter().find(|(key, old)| {
@@ -273,142 +363,4 @@ impl Source {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use rehearsal_containment::FileUse::{Appended, Checked, Read, Written};
-    use rehearsal_containment::{FileLog, FileLogWriter};
-
-    use super::*;
-
-    const JOBS: &str =
-        "LIMIT = 1\ndef setup():\n    a\ndef charge():\n    b\ndef unused():\n    c\n";
-
-    fn project() -> tempfile::TempDir {
-        let root = tempfile::tempdir().unwrap();
-        fs::create_dir(root.path().join("migrations")).unwrap();
-        for name in ["jobs.py", "untraced.py", "lazy.py", "out"] {
-            fs::write(root.path().join(name), JOBS).unwrap();
-        }
-        let script = format!("#!{}/python", root.path().display());
-        fs::write(root.path().join("run"), script).unwrap();
-        root
-    }
-
-    fn notes(root: &Path, uses: &[(&str, FileUse)]) -> FileNotes {
-        let log = FileLog::default();
-        let mut writer = FileLogWriter::new(log.clone());
-        for (name, usage) in uses {
-            writer.note(1, root.join(name), *usage);
-        }
-        log.notes().unwrap()
-    }
-
-    /// Returns the inputs of the startup, and the additions of a job.
-    fn record(root: &Path) -> [Inputs; 2] {
-        let mut checkout = Checkout::new(root).unwrap();
-        let mut uses = vec![
-            (".rehearse/searched", Checked),
-            ("", Read),
-            ("migrations", Read),
-            ("run", Read),
-            ("local.py", Checked),
-            ("untraced.py", Checked),
-            ("jobs.py", Checked),
-            ("jobs.py/.rehearse/loaded", Checked),
-            ("jobs.py/.rehearse/2", Checked),
-            ("log", Appended),
-            ("out", Written),
-            ("the-run-id.pem", Read),
-        ];
-        let startup = Inputs::new(&notes(root, &uses), "the-run-id", &mut checkout);
-        let same = startup.additions(&notes(root, &uses), "the-run-id", &mut checkout);
-        assert_eq!(same.files, BTreeMap::new());
-        uses.extend([
-            ("jobs.py/.rehearse/4", Checked),
-            ("lazy.py", Checked),
-            ("lazy.py/.rehearse/loaded", Checked),
-            ("mail.txt", Read),
-        ]);
-        let job = startup.additions(&notes(root, &uses), "the-run-id", &mut checkout);
-        [startup, job]
-    }
-
-    fn describe(inputs: &Inputs, root: &Path) -> String {
-        match inputs.compare(&mut Checkout::new(root).unwrap()) {
-            Freshness::Same => "same".to_owned(),
-            Freshness::Edited => "edited".to_owned(),
-            Freshness::Stale(change) => change.to_string(),
-        }
-    }
-
-    #[test]
-    fn a_change_affects_the_startup_or_a_job_or_nothing() {
-        let whole = "jobs.py has changed";
-        let top = "the top level of jobs.py has changed";
-        for (name, [old, new], expected) in [
-            ("README.md", ["", ""], ["same", "same"]),
-            ("reports/run/report.txt", ["", ""], ["same", "same"]),
-            ("migrations/__pycache__", ["", ""], ["same", "same"]),
-            ("log", ["", ""], ["same", "same"]),
-            ("out", ["c\n", "d\n"], ["same", "same"]),
-            ("the-run-id.pem", ["", ""], ["same", "same"]),
-            ("jobs.py", ["  b", "  d"], ["edited", whole]),
-            (
-                "jobs.py",
-                ["def unused", "def new():\n    d\ndef unused"],
-                ["edited", whole],
-            ),
-            (
-                "jobs.py",
-                ["  a", "  d"],
-                ["`setup` in jobs.py has changed", whole],
-            ),
-            ("jobs.py", ["= 1", "= 2"], [top, whole]),
-            ("jobs.py", ["unused", "renamed"], [top, whole]),
-            ("jobs.py", ["  c", "  (c"], [whole, whole]),
-            (
-                "untraced.py",
-                ["  c", "  d"],
-                ["untraced.py has changed", "same"],
-            ),
-            ("lazy.py", ["  c", "  d"], ["same", "lazy.py has changed"]),
-            ("mail.txt", ["", ""], ["same", "mail.txt is new"]),
-            ("local.py", ["", ""], ["local.py is new", "same"]),
-            ("json/__init__.py", ["", ""], ["json is new", "same"]),
-            (
-                "migrations/2.sql",
-                ["", ""],
-                ["migrations/2.sql is new", "same"],
-            ),
-        ] {
-            let root = project();
-            let recorded = record(root.path());
-            let path = root.path().join(name);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, JOBS.replace(old, new)).unwrap();
-            let found = recorded.map(|inputs| describe(&inputs, root.path()));
-            assert_eq!(found, expected, "{name}: {new}");
-        }
-    }
-
-    #[test]
-    fn a_checkout_at_another_path_has_the_same_inputs() {
-        let recorded = record(project().path());
-        let other = project();
-        assert_eq!(
-            recorded.map(|inputs| describe(&inputs, other.path())),
-            ["same", "same"]
-        );
-    }
-
-    #[test]
-    fn a_file_that_changes_during_the_run_rules_out_the_cache() {
-        let root = project();
-        let [startup, _] = record(root.path());
-        let checkout = Checkout::new(root.path()).unwrap();
-        let check = |started| startup.check_unchanged_since(started, &checkout);
-        assert!(check(SystemTime::now()).is_ok());
-        assert!(check(SystemTime::UNIX_EPOCH).is_err());
-    }
-}
+mod tests;

@@ -6,20 +6,22 @@
 //!
 //! | Module | Job |
 //! |---|---|
+//! | `used` | Finds the files behind the paths in the notes |
 //! | `inputs` | Decides which part of each used file matters |
 //! | `outline` | Splits a source file into its top level and its functions |
-//! | `checkout` | Reads each file once |
+//! | `checkout` | Follows paths, and reads each file once |
 //! | `cache` | Locks a directory of entries, and evicts the old ones |
 
 mod cache;
 mod checkout;
 mod inputs;
 mod outline;
+mod used;
 
 pub use cache::{CacheDirectory, MAX_AGE};
 pub use checkout::{Checkout, is_ignored};
-pub use inputs::{Change, Freshness, Inputs};
-pub use rehearsal_containment::{FileLog, FileNote, FileUse};
+pub use inputs::{Change, Inputs};
+pub use rehearsal_containment::{FileLog, FileNote, FileNotes, FileUse};
 
 /// Returns 128 bits of the SHA-256 of `bytes`, in hexadecimal.
 pub fn short_digest(bytes: impl AsRef<[u8]>) -> String {

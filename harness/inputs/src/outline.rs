@@ -1,7 +1,7 @@
 //! Splits a source file into its *top level*, which runs when the file is loaded, and its functions.
 //!
 //! The top level has everything but the bodies of the outermost functions. That includes constants,
-//! decorators, default values, and the list of a class's methods.
+//! decorators, default values, and the name of each function, because other code can look for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -14,8 +14,6 @@ use crate::short_digest;
 struct Grammar {
     language: Language,
     functions: &'static [&'static str],
-    /// The function that only binds a name in its own module, if it is a statement of that module.
-    plain: Option<&'static str>,
 }
 
 impl Grammar {
@@ -24,25 +22,10 @@ impl Grammar {
             "py" => Self {
                 language: tree_sitter_python::LANGUAGE.into(),
                 functions: &["function_definition"],
-                plain: Some("function_definition"),
             },
-            // A method outside of any class belongs to every object.
             "rb" => Self {
                 language: tree_sitter_ruby::LANGUAGE.into(),
                 functions: &["method", "singleton_method"],
-                plain: None,
-            },
-            "js" | "cjs" | "mjs" => Self {
-                language: tree_sitter_javascript::LANGUAGE.into(),
-                functions: &[
-                    "arrow_function",
-                    "function_declaration",
-                    "function_expression",
-                    "generator_function",
-                    "generator_function_declaration",
-                    "method_definition",
-                ],
-                plain: Some("function_declaration"),
             },
             _ => return None,
         })
@@ -52,11 +35,7 @@ impl Grammar {
 /// The digests of the parts of one file.
 #[derive(Debug)]
 pub(crate) struct Outline {
-    /// The top level without the plain functions.
     pub(crate) top: String,
-    /// The signatures of the *plain* functions, by name. Such a function has no decorator, and the top level
-    /// does not use its name. To add one therefore changes nothing for the code that exists.
-    pub(crate) plain: BTreeMap<String, String>,
     /// The outermost functions, by their name and their number among those with that name.
     pub(crate) functions: BTreeMap<String, Function>,
 }
@@ -66,14 +45,6 @@ pub(crate) struct Function {
     /// The lines from its first decorator to its end, counted from 1.
     lines: RangeInclusive<usize>,
     pub(crate) body: String,
-}
-
-/// One statement of the module.
-struct Statement<'a> {
-    /// Its text without the bodies of its functions.
-    text: Vec<u8>,
-    /// Its name, if it has the form of a plain function.
-    function: Option<&'a [u8]>,
 }
 
 impl Outline {
@@ -92,19 +63,11 @@ impl Outline {
             has_code |= !is_comment;
             // The first comments can set the encoding, or freeze Ruby's strings.
             if !is_comment || !has_code {
-                let name = node.child_by_field_name("name");
-                let name = name.filter(|_| grammar.plain == Some(node.kind()));
-                statements.push(Statement {
-                    text: cut_bodies(&grammar, node, source, &mut functions),
-                    function: name.map(|name| &source[name.byte_range()]),
-                });
+                statements.push(cut_bodies(&grammar, node, source, &mut functions));
             }
         }
-        let plain = take_plain(&mut statements);
-        let top: Vec<_> = statements.into_iter().map(|one| one.text).collect();
         Some(Self {
-            top: short_digest(top.join(&0)),
-            plain,
+            top: short_digest(statements.join(&0)),
             functions,
         })
     }
@@ -167,39 +130,6 @@ fn body_of(grammar: &Grammar, node: Node<'_>) -> Option<Range<usize>> {
     Some(signature.end_byte()..node.end_byte())
 }
 
-/// Removes the plain functions from `statements`, and returns the digests of their signatures.
-fn take_plain(statements: &mut Vec<Statement<'_>>) -> BTreeMap<String, String> {
-    let mut mentions: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
-    let is_separator =
-        |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'_';
-    for statement in &*statements {
-        // A parameter may have the name of another function.
-        let words = statement.function.map_or_else(
-            || statement.text.split(is_separator).collect(),
-            |name| vec![name],
-        );
-        for word in words {
-            *mentions.entry(word.to_vec()).or_default() += 1;
-        }
-    }
-    // Any new name could replace one that such an import has bound.
-    let has_wildcard = statements
-        .iter()
-        .any(|statement| statement.text.windows(8).any(|text| text == b"import *"));
-    let mut plain = BTreeMap::new();
-    statements.retain(|statement| {
-        // Python calls a module's `__getattr__` by itself.
-        let name = statement
-            .function
-            .filter(|name| mentions[*name] == 1 && !name.starts_with(b"__") && !has_wildcard);
-        let name = name.map(|name| String::from_utf8_lossy(name).into_owned());
-        let is_plain = name.is_some();
-        plain.extend(name.map(|name| (name, short_digest(&statement.text))));
-        !is_plain
-    });
-    plain
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -238,7 +168,7 @@ def helper(count=1):
             ("# First", "# Second", false),
             ("return 2", "return 20", false),
             ("LIMIT = 3\n", "LIMIT = 3\n\n# Why\n", false),
-            ("class Order", &new_function("def fresh(mail)"), false),
+            ("class Order", &new_function("def on_error()"), true),
             ("LIMIT = 3", "LIMIT = 4", true),
             ("import mail", "# coding: latin-1\nimport mail", true),
             ("retries=1", "retries=2", true),
@@ -250,24 +180,9 @@ def helper(count=1):
             ),
             ("return 2", "return 2\n    strict = True", true),
             ("return 3", "return 3\nLIMIT = 5", true),
-            ("class Order", &new_function("@task\ndef fresh()"), true),
-            ("class Order", &new_function("def mail()"), true),
-            ("class Order", &new_function("def helper()"), true),
-            ("class Order", &new_function("def __getattr__(name)"), true),
         ] {
             assert_eq!(changes_top("py", PYTHON, old, new), is_changed, "{new}");
         }
-    }
-
-    #[test]
-    fn no_function_is_plain_beside_a_wildcard_import() {
-        let source = PYTHON.replace("import mail", "from mail import *");
-        assert!(
-            Outline::parse("py", source.as_bytes())
-                .unwrap()
-                .plain
-                .is_empty()
-        );
     }
 
     #[test]
@@ -285,7 +200,7 @@ def helper(count=1):
     }
 
     #[test]
-    fn ruby_has_methods_and_no_plain_functions() {
+    fn ruby_has_methods() {
         let source = "class Job\n  retry_on Timeout\n  def perform(id)\n    charge(id)\n  rescue Error\n    raise\n  end\nend\n";
         for (old, new, is_changed) in [
             ("charge(id)", "refund(id)", false),
@@ -294,19 +209,6 @@ def helper(count=1):
             ("end\nend\n", "end\nend\ndef charge\n  1\nend\n", true),
         ] {
             assert_eq!(changes_top("rb", source, old, new), is_changed, "{new}");
-        }
-    }
-
-    #[test]
-    fn javascript_has_functions_in_expressions() {
-        let source =
-            "const limit = 3;\nnew Worker('q', async (job) => charge(job), { attempts: 1 });\n";
-        for (old, new, is_changed) in [
-            ("charge(job)", "{ refund(job); }", false),
-            ("const limit", "function fresh() {}\nconst limit", false),
-            ("attempts: 1", "attempts: 2", true),
-        ] {
-            assert_eq!(changes_top("js", source, old, new), is_changed, "{new}");
         }
     }
 

@@ -36,9 +36,10 @@ static const char *text_of(void *object, const char *attribute) {
     return text ?: "";
 }
 
-/* An installed file changes only with its package, which is a reason to run everything again. */
+/* An installed file changes only with its package, which is a reason to run everything again. A relative
+ * name would mean another file after a change of directory. */
 static bool is_own(const char *file) {
-    return *file && *file != '<' && !strstr(file, "/lib/python3") && !strstr(file, "-packages/");
+    return *file == '/' && !strstr(file, "/lib/python3") && !strstr(file, "-packages/");
 }
 
 static void report_code(void *code) {

@@ -22,7 +22,6 @@ const STACK_HOOKS: [(&str, &[u8]); 2] = [
 ];
 const NODE_CACHE_HOOK: &[u8] = include_bytes!("../hooks/compile-cache.cjs");
 const RUBY_COVERAGE_HOOK: &[u8] = include_bytes!("../hooks/coverage.rb");
-const NODE_COVERAGE_HOOK: &[u8] = include_bytes!("../hooks/coverage.cjs");
 
 /// Environment variables, by name.
 pub type Variables = BTreeMap<OsString, OsString>;
@@ -64,7 +63,6 @@ impl Library {
             write(&library.stack_hooks().join(file), content, 0o644)?;
         }
         write(&library.ruby_coverage_hook(), RUBY_COVERAGE_HOOK, 0o644)?;
-        write(&library.node_coverage_hook(), NODE_COVERAGE_HOOK, 0o644)?;
         write(&library.node_cache_hook(), NODE_CACHE_HOOK, 0o644)?;
         create_directory(&library.private_directory(), 0o700)?;
         write(&library.jobs_file(), b"", 0o666)?;
@@ -119,26 +117,14 @@ impl Library {
         self.directory.join("coverage.rb")
     }
 
-    fn node_coverage_hook(&self) -> PathBuf {
-        self.directory.join("coverage.cjs")
-    }
-
-    /// Makes a host process report the source files that it loads, and the functions that it runs. The
+    /// Makes a Python or Ruby process report the source files that it loads, and the functions that it runs. The
     /// reports go to the supervisor, which must be noting files.
     pub fn ask_for_coverage(&self, variables: &mut Variables) {
         self.preload(variables);
         variables.insert("REHEARSE_COVERAGE".into(), "1".into());
-        for (name, option, hook) in [
-            ("RUBYOPT", "-r", self.ruby_coverage_hook()),
-            ("NODE_OPTIONS", "--require ", self.node_coverage_hook()),
-        ] {
-            let option = format!("{option}{}", hook.display());
-            append(
-                variables.entry(name.into()).or_default(),
-                " ",
-                option.as_ref(),
-            );
-        }
+        let option = format!("-r{}", self.ruby_coverage_hook().display());
+        let options = variables.entry("RUBYOPT".into()).or_default();
+        append(options, " ", option.as_ref());
     }
 
     /// Makes a worker add its jobs to [`Self::jobs_file`].

@@ -77,7 +77,7 @@ impl Caller {
     }
 
     /// Reads a path. Returns `None` if it is empty, or the kernel will reject it.
-    fn read_path(&self, start: u64) -> Option<PathBuf> {
+    pub(super) fn read_path(&self, start: u64) -> Option<PathBuf> {
         let mut bytes = [0; libc::PATH_MAX as usize];
         // The read is short if the string is near the end of its mapping.
         let length = self.memory.read_at(&mut bytes, start).ok()?;

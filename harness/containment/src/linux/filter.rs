@@ -8,7 +8,7 @@ use std::mem::offset_of;
 use nix::errno::Errno;
 use nix::libc::{self, c_int, c_long, seccomp_data, sock_filter};
 
-use super::files::FILE_CALLS;
+use super::files::noted_calls;
 use super::sockets::Access;
 use super::writes::{Action, WRITE_FLAGS, write_calls};
 use crate::policy::Table;
@@ -107,19 +107,13 @@ pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock
             ),
             (libc::SYS_statx, is_open_file(2), libc::SECCOMP_RET_ALLOW),
         ]);
-        rules.extend(
-            FILE_CALLS
-                .iter()
-                .map(|call| (call.number, When::Always, NOTIFY)),
-        );
+        rules.extend(noted_calls().map(|call| (call, names_file(call), NOTIFY)));
     }
     if table.files.is_some() {
         rules.extend(write_calls().map(|call| {
             let when = match call.action {
                 Action::Open(flags) => When::HasBits(flags, WRITE_FLAGS),
-                // Without a path, the call touches an open file. That is gunicorn's heartbeat.
-                _ if call.number == libc::SYS_utimensat => When::HasBits(call.path, ANY),
-                _ => When::Always,
+                _ => names_file(call.number),
             };
             (call.number, when, NOTIFY)
         }));
@@ -128,6 +122,16 @@ pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock
         rules.push((libc::SYS_write, When::WithoutLibc, NOTIFY));
     }
     assemble(rules)
+}
+
+/// Returns the condition under which a system call that takes a path has one.
+fn names_file(call: c_long) -> When {
+    // Without a path, this call touches an open file. That is gunicorn's heartbeat.
+    if call == libc::SYS_utimensat {
+        When::HasBits(1, ANY)
+    } else {
+        When::Always
+    }
 }
 
 fn assemble(rules: Vec<(c_long, When, u32)>) -> nix::Result<Vec<sock_filter>> {

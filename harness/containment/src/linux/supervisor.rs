@@ -20,7 +20,7 @@ use socket2::Socket;
 use super::address::{self, Address, UnixName};
 use super::caller::{Buffer, Caller};
 use super::datagrams::{Datagrams, Message};
-use super::files::FileCall;
+use super::files::{noted_calls, uses};
 use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
@@ -112,10 +112,8 @@ impl Supervisor {
     /// Handles one system call. The calls for Go hooks are only observed. A socket
     /// call that the supervisor cannot inspect fails, so that it cannot bypass the routes.
     fn answer(&mut self, request: &Request) {
-        let file_call = FileCall::of(request);
-        let write_call = WriteCall::of(request);
-        if file_call.is_some() || write_call.is_some() {
-            let reply = self.answer_file_call(file_call, write_call, request);
+        if noted_calls().any(|call| call == request.call) {
+            let reply = self.answer_file_call(request);
             return self.shared.listener.reply(request, reply);
         }
         if matches!(request.call, libc::SYS_rt_sigaction | libc::SYS_write) {
@@ -172,37 +170,33 @@ impl Supervisor {
         Some(())
     }
 
-    fn answer_file_call(
-        &mut self,
-        file_call: Option<&FileCall>,
-        write_call: Option<&WriteCall>,
-        request: &Request,
-    ) -> Reply {
+    fn answer_file_call(&mut self, request: &Request) -> Reply {
         let routes = self.shared.routes.clone();
         let table = routes.table();
         let caller = Caller::open(request.thread, &self.inspector).ok();
-        let read = |call: &FileCall| call.read(request, caller.as_ref()?).ok();
-        match file_call.filter(|_| table.file_log.is_some()).map(read) {
-            Some(Some(Some((path, usage)))) => {
-                if let Some(log) = &mut self.file_log {
+        if let Some(log) = &mut self.file_log {
+            match caller.as_ref().and_then(|own| uses(request, own).ok()) {
+                Some(uses) => {
                     let process = self.processes.entry(request.thread).or_insert_with(|| {
                         let process = caller.as_ref().and_then(|caller| caller.process().ok());
                         process.unwrap_or(request.thread)
                     });
-                    log.note(*process, path, usage);
+                    for (path, usage) in uses {
+                        log.note(*process, path, usage);
+                    }
                 }
+                None if self.shared.listener.is_pending(request) => {
+                    table.file_log.iter().for_each(FileLog::record_gap);
+                }
+                // A process that was killed in this call has not used the file.
+                None => {}
             }
-            // A process that was killed in this call has not used the file.
-            Some(None) if self.shared.listener.is_pending(request) => {
-                table.file_log.iter().for_each(FileLog::record_gap);
-            }
-            _ => {}
         }
         let Some(caller) = caller else {
             // The kernel still confines the process.
             return Reply::Continue;
         };
-        let read = || write_call?.read(request, &caller, &table.files.as_ref()?.tree());
+        let read = || WriteCall::of(request)?.read(request, &caller, &table.files.as_ref()?.tree());
         read().map_or(Reply::Continue, |write| self.answer_write(&write, request))
     }
 

@@ -289,7 +289,7 @@ fn the_check_notices_another_supervisor() {
 
 #[test]
 fn notes_the_files_that_a_process_uses() {
-    use crate::file_log::FileUse::{Appended, Checked, Read, Written};
+    use crate::file_log::FileUse::{Appended, Checked, Linked, Read, Renamed, Written};
 
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().canonicalize().unwrap();
@@ -300,7 +300,8 @@ fn notes_the_files_that_a_process_uses() {
         ..Table::new("test")
     });
     let script = format!(
-        "os.chdir('{}'); os.listdir(); os.path.exists('seeds'); open('log', 'a'); open('out', 'w')",
+        "os.chdir('{}'); os.listdir(); os.path.exists('seeds'); open('log', 'a'); open('out', 'w'); \
+         os.mkdir('made'); os.symlink('target', 'made/link'); open('old', 'w'); os.rename('old', 'new')",
         root.display()
     );
     let process = thread::spawn(move || {
@@ -310,7 +311,8 @@ fn notes_the_files_that_a_process_uses() {
     process.join().unwrap();
     let files = log.notes().unwrap();
     assert_eq!(
-        ["", "seeds", "log", "out"].map(|name| files[&root.join(name)].usage),
-        [Read, Checked, Appended, Written]
+        ["", "seeds", "log", "out", "made", "made/target", "old"]
+            .map(|name| files[&root.join(name)].usage),
+        [Read, Checked, Appended, Written, Checked, Linked, Renamed]
     );
 }

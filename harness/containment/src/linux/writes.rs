@@ -37,8 +37,10 @@ pub(super) enum Action {
     /// It opens the file as `creat` does.
     Overwrite,
     CreateDirectory,
-    /// It creates a link, a socket or another special file.
+    /// It creates a socket or another special file.
     Create,
+    /// It creates a symbolic link, whose target is the first argument.
+    Symlink,
     Remove,
     /// It changes the size, mode, owner, times or attributes of a file, and follows a link.
     Modify,
@@ -82,7 +84,7 @@ const COMMON_CALLS: &[WriteCall] = &[
     at(libc::SYS_openat2, Action::OpenHow, 1),
     at(libc::SYS_mkdirat, Action::CreateDirectory, 1),
     at(libc::SYS_mknodat, Action::Create, 1),
-    at(libc::SYS_symlinkat, Action::Create, 2),
+    at(libc::SYS_symlinkat, Action::Symlink, 2),
     at(libc::SYS_unlinkat, Action::Remove, 1),
     at(libc::SYS_linkat, Action::Link, 3),
     at(libc::SYS_renameat2, Action::Rename, 3),
@@ -102,7 +104,7 @@ const OLD_CALLS: &[WriteCall] = &[
     plain(libc::SYS_creat, Action::Overwrite, 0),
     plain(libc::SYS_mkdir, Action::CreateDirectory, 0),
     plain(libc::SYS_mknod, Action::Create, 0),
-    plain(libc::SYS_symlink, Action::Create, 1),
+    plain(libc::SYS_symlink, Action::Symlink, 1),
     plain(libc::SYS_unlink, Action::Remove, 0),
     plain(libc::SYS_rmdir, Action::Remove, 0),
     plain(libc::SYS_link, Action::Link, 1),
@@ -141,6 +143,21 @@ impl WriteCall {
         write_calls().find(|call| call.number == request.call)
     }
 
+    /// Returns the argument at `index` as an absolute path, or `None` if it names no file.
+    pub(super) fn path_at(
+        &self,
+        index: usize,
+        request: &Request,
+        caller: &Caller,
+    ) -> io::Result<Option<PathBuf>> {
+        let directory = if self.has_directory {
+            request.int(index - 1)
+        } else {
+            libc::AT_FDCWD
+        };
+        caller.absolute_path(directory, request.arguments[index])
+    }
+
     /// Returns `None` if the call changes nothing even without a confinement, as when it creates a
     /// directory that exists.
     pub(super) fn read(&self, request: &Request, caller: &Caller, tree: &Tree) -> Option<Write> {
@@ -158,12 +175,7 @@ impl WriteCall {
             return None;
         }
         let read = |index: usize, follows: bool| {
-            let directory = if self.has_directory {
-                request.int(index - 1)
-            } else {
-                libc::AT_FDCWD
-            };
-            let path = caller.absolute_path(directory, request.arguments[index]);
+            let path = self.path_at(index, request, caller);
             Some(tree.resolve(&path.ok()??, follows))
         };
         let link_flags = match self.number {
@@ -180,7 +192,7 @@ impl WriteCall {
         let found = tree.metadata(&path);
         let can_create = found.is_none() && tree.metadata(path.parent()?).is_some();
         let has_effect = match self.action {
-            Action::CreateDirectory | Action::Create | Action::Link => can_create,
+            Action::CreateDirectory | Action::Create | Action::Symlink | Action::Link => can_create,
             Action::Remove | Action::Modify | Action::ModifyLink => found.is_some(),
             Action::Rename => tree.metadata(source.as_ref()?).is_some(),
             _ => found.is_some() || can_create && flags & libc::O_CREAT != 0,
@@ -240,8 +252,10 @@ impl Write {
                 Zone::Own | Zone::Allowed => None,
             };
             let Some(cause) = cause else {
-                let is_file = !matches!(self.action, Action::CreateDirectory | Action::Create)
-                    && !tree.locate(path).is_dir();
+                let is_file = !matches!(
+                    self.action,
+                    Action::CreateDirectory | Action::Create | Action::Symlink
+                ) && !tree.locate(path).is_dir();
                 if is_file && !is_tool_cache(path) {
                     files.record_write(path);
                 }

@@ -146,10 +146,11 @@ impl Client {
         }
     }
 
-    /// Takes over the result of `messages.setup` from the client of an `earlier` test on the same processes.
-    pub(super) fn continue_after(&self, earlier: &Self) {
+    /// Takes over from the client of an `earlier` test on the same processes. If the saved state `is_set_up`,
+    /// that includes the result of `messages.setup`.
+    pub(super) fn continue_after(&self, earlier: &Self, is_set_up: bool) {
         self.commands.continue_after(&earlier.commands);
-        if let Some(values) = earlier.setup.get() {
+        if let Some(values) = earlier.setup.get().filter(|_| is_set_up) {
             // This fails only if the setup has run already.
             let _ = self.setup.set(values.clone());
         }

@@ -520,14 +520,12 @@ impl Rehearsal {
         self.end_faults().await;
         self.audit_test().await;
         self.finish_history(Vec::new());
-        self.dependencies
-            .redirects
-            .reopen_file_log(self.processes.ids());
         true
     }
 
     /// Begins another test after [`Self::pause`]. It has the saved state, and a history of its own in
-    /// `directory`. `plan` must have the same sample and settings as the first, and no fault.
+    /// `directory`. `plan` must have the same settings as the first, and no fault. It must have the same
+    /// sample too, unless both [defer](Plan::defer_sample) it and the state was saved before any setup.
     ///
     /// The `unfit` processes are replaced, and so is any that holds a message.
     ///
@@ -564,7 +562,8 @@ impl Rehearsal {
             };
             let injector = Arc::clone(&self.injector);
             let mut next = Self::assemble(resources, plan, injector, Arc::clone(&self.forwarders));
-            next.client.continue_after(&self.client);
+            next.client
+                .continue_after(&self.client, !plan.defers_sample());
             next.saved = std::mem::take(&mut self.saved);
             *self = next;
             self.begin_test(plan).await.map_err(NotReusable::new)
@@ -891,15 +890,11 @@ impl Rehearsal {
         self.finish_history(self.dependencies.release().await);
     }
 
-    /// Ends all faults, and collects what the processes can tell only while they run.
     async fn end_faults(&self) {
         self.coordinator.call_survey().report_untriggered_faults();
         self.coordinator.faults().end_call_faults();
         // The cleanup of a process waits until every server is up, so the outages must end first.
         self.coordinator.faults().end_outages(None).await;
-
-        let redirects = &self.dependencies.redirects;
-        redirects.flush_file_log(self.processes.ids()).await;
     }
 
     /// Records the traffic that the harness has refused, missed or not understood.

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::{fs, thread};
 
 use rehearsal_containment::{Scope, Table, contain_this_thread};
-use rehearsal_inputs::{Checkout, FileLog, Freshness, Inputs};
+use rehearsal_inputs::{Change, Checkout, FileLog, Inputs};
 use rehearsal_preload::{Library, Variables};
 use test_support::needs;
 
 /// Runs `main`, which loads `module`. That has a constant `'limit'`, a function with `'used'` that runs,
-/// and one with `'spare'` that does not.
-fn check(interpreter: &str, extension: &str, main: &str, module: &str) {
+/// and one with `'spare'` that does not. Returns the change that an edit of each makes, in reverse order.
+fn edit(interpreter: &str, extension: &str, main: &str, module: &str) -> [Option<Change>; 3] {
     let [project, own] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let root = project.path().canonicalize().unwrap();
     let [main_file, file] = ["main", "jobs"].map(|name| root.join(name).with_extension(extension));
@@ -41,31 +41,34 @@ fn check(interpreter: &str, extension: &str, main: &str, module: &str) {
     );
 
     let checkout = || Checkout::new(&root).unwrap();
-    let inputs = Inputs::new(&log.notes().unwrap(), "the-run-id", &mut checkout());
+    let inputs = Inputs::new(&log.notes().unwrap(), "the-run-id", &mut checkout()).unwrap();
     fs::write(root.join("README.md"), "").unwrap();
-    assert_eq!(inputs.compare(&mut checkout()), Freshness::Same);
-    let results = ["'spare'", "'used'", "'limit'"].map(|text| {
+    assert_eq!(inputs.find_change(&mut checkout()), None);
+    ["'spare'", "'used'", "'limit'"].map(|text| {
         fs::write(&file, module.replace(text, "'other'")).unwrap();
-        match inputs.compare(&mut checkout()) {
-            Freshness::Stale(change) => change.to_string(),
-            other => format!("{other:?}"),
-        }
-    });
-    assert_eq!(
-        results,
-        [
-            "Edited".to_owned(),
-            format!("`charge` in jobs.{extension} has changed"),
-            format!("the top level of jobs.{extension} has changed"),
-        ]
-    );
+        inputs.find_change(&mut checkout())
+    })
+}
+
+fn by_function(file: &str) -> [Option<Change>; 3] {
+    [
+        None,
+        Some(Change::Function(file.into(), "charge".to_owned())),
+        Some(Change::TopLevel(file.into())),
+    ]
+}
+
+fn as_a_whole(file: &str) -> [Option<Change>; 3] {
+    [(); 3].map(|()| Some(Change::Content(file.into())))
 }
 
 #[test]
 fn python_reports_the_functions_of_every_thread() {
     let main = "import jobs, threading\nthreading.Thread(target=jobs.charge).start()\n";
     let module = "import functools\nLIMIT = 'limit'\n@functools.cache\ndef charge():\n    return 'used'\ndef refund():\n    return 'spare'\n";
-    check("python3", "py", main, module);
+    assert_eq!(edit("python3", "py", main, module), by_function("jobs.py"));
+    let main = "import inspect, jobs\ninspect.getsource(jobs.refund)\n";
+    assert_eq!(edit("python3", "py", main, module), as_a_whole("jobs.py"));
 }
 
 #[test]
@@ -73,18 +76,16 @@ fn ruby_reports_the_methods_of_every_thread() {
     let main = "require_relative 'jobs'\nThread.new { Jobs.new.charge }.join\n";
     let module = "class Jobs\n  LIMIT = 'limit'\n  def charge\n    'used'\n  end\n  def refund\n    'spare'\n  end\nend\n";
     if needs::ruby() {
-        check("ruby", "rb", main, module);
+        assert_eq!(edit("ruby", "rb", main, module), by_function("jobs.rb"));
     }
 }
 
 #[test]
-fn node_reports_the_functions_of_both_kinds_of_module() {
-    let module = "const limit = 'limit'; // é\nfunction charge() {\n  return 'used';\n}\nfunction refund() {\n  return 'spare';\n}\n";
+fn a_module_of_node_counts_as_a_whole() {
+    let module =
+        "const limit = 'limit';\nexports.charge = () => 'used';\nexports.refund = () => 'spare';\n";
     if needs::node() {
-        let exports = format!("{module}module.exports = {{ charge, refund }};\n");
-        check("node", "js", "require('./jobs').charge();\n", &exports);
-        let exports = format!("{module}export {{ charge, refund }};\n");
-        let main = "import { charge } from './jobs.mjs';\ncharge();\n";
-        check("node", "mjs", main, &exports);
+        let main = "require('./jobs').charge();\n";
+        assert_eq!(edit("node", "js", main, module), as_a_whole("jobs.js"));
     }
 }

@@ -15,9 +15,10 @@ use std::time::SystemTime;
 use rehearsal_containment::{FileLog, View};
 use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::remove_tree;
+use rehearsal_core::run_directory::RunDirectory;
 use rehearsal_core::state::digest;
 use rehearsal_core::text::hex;
-use rehearsal_inputs::{CacheDirectory, Checkout, Freshness, Inputs, is_ignored};
+use rehearsal_inputs::{CacheDirectory, Checkout, Inputs, is_ignored};
 use rehearsal_manifest::{Command, Manifest};
 use rehearsal_process::{Registry, Variables, cache_directory, is_allowed};
 use sha2::{Digest as _, Sha256};
@@ -104,7 +105,7 @@ impl Cache {
             return Err(io::Error::other("it has expired"));
         }
         let used: Inputs = serde_json::from_slice(&fs::read(self.entry.join(USED_FILES))?)?;
-        if let Freshness::Stale(change) = used.compare(&mut Checkout::new(&self.inputs.root)?) {
+        if let Some(change) = used.find_change(&mut Checkout::new(&self.inputs.root)?) {
             return Err(io::Error::other(change.to_string()));
         }
         let data = self.entry.join(DATA);
@@ -145,8 +146,8 @@ impl Cache {
             .map(|view| WrittenFiles::new(view, &mut files))
             .transpose()?;
         let mut checkout = Checkout::new(&self.inputs.root)?;
-        let used = Inputs::new(&files, run.as_str(), &mut checkout);
-        used.check_unchanged_since(self.opened, &checkout)?;
+        let used = Inputs::new(&files, run.as_str(), &mut checkout)?;
+        used.check_unchanged_since(self.opened)?;
         // The entry's name was computed before the commands ran, and must still describe their
         // inputs.
         if self.inputs.digest()? != self.inputs_digest {
@@ -262,7 +263,7 @@ impl Declared {
         let mut visited = BTreeSet::new();
         for path in paths {
             let below_root = path.strip_prefix(&self.root).unwrap_or(&path);
-            if !is_ignored(below_root) {
+            if !is_ignored(below_root) && !path.ancestors().any(RunDirectory::is_at) {
                 list(&path, &path, &mut visited, &mut listing)?;
             }
         }
@@ -310,7 +311,8 @@ fn list(
     listing.push((name.to_owned(), content));
     if path.is_dir() && visited.insert(path.canonicalize()?) {
         for child in children(path).map_err(unreadable)? {
-            if let Some(last) = child.file_name().filter(|last| !is_ignored(last)) {
+            let last = child.file_name().filter(|last| !is_ignored(last));
+            if let Some(last) = last.filter(|_| !RunDirectory::is_at(&child)) {
                 list(&child, &name.join(last), visited, listing)?;
             }
         }
@@ -366,6 +368,9 @@ mod tests {
             ];
             assert_eq!(write("sql/__pycache__/1.pyc", "a"), digests[3]);
             assert_eq!(write("README", "a"), digests[3]);
+            let run = "sql/20270101-000000-abcdef";
+            drop(RunDirectory::create(&root.path().join(run)).unwrap());
+            assert_eq!(write(&format!("{run}/slow.sql"), "a"), digests[3]);
             fs::remove_file(root.path().join("sql/1.sql")).unwrap();
             digests.push(inputs.digest().unwrap());
             assert_eq!(BTreeSet::from_iter(digests).len(), 5, "{pattern}");

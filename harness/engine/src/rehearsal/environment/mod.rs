@@ -388,8 +388,8 @@ impl Environment {
                 let notes = log.notes().ok_or_else(|| {
                     std::io::Error::other("the harness cannot see which files `prepare` reads")
                 })?;
-                let inputs = Inputs::new(&notes, self.registry().run().as_str(), checkout);
-                inputs.check_unchanged_since(*started, checkout)?;
+                let inputs = Inputs::new(&notes, self.registry().run().as_str(), checkout)?;
+                inputs.check_unchanged_since(*started)?;
                 Ok(inputs)
             }
         }

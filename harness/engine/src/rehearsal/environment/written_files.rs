@@ -44,7 +44,7 @@ impl WrittenFiles {
                 None if is_whole => Written::Whole,
                 None => Written::Directory,
             };
-            if matches!(written, Written::Whole) && usage != Some(FileUse::Read) {
+            if matches!(written, Written::Whole) && usage < Some(FileUse::Read) {
                 used.insert(path.clone(), FileNote::new(FileUse::Checked));
             }
             list.push((path, written));

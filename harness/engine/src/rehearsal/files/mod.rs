@@ -14,7 +14,7 @@ mod sqlite;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::{fs, io};
 
 use rehearsal_containment::{Change, Confinement, Layers, Tree, View};
@@ -46,7 +46,7 @@ pub(super) struct Files {
     /// The value of `TMPDIR`, if the usual directory has no view.
     temporary: Option<PathBuf>,
     /// What a sample has brought.
-    loaded: OnceLock<Difference>,
+    loaded: Mutex<Option<Difference>>,
     /// See [`FileAccess::unloaded`].
     unloaded: OnceLock<BTreeSet<String>>,
     /// The files that had been written or refused when the processes became ready.
@@ -59,6 +59,7 @@ struct Saved {
     own: SavedFiles,
     view: SavedFiles,
     written: BTreeSet<PathBuf>,
+    has_sample: bool,
 }
 
 impl Files {
@@ -105,7 +106,7 @@ impl Files {
             confinement: confinement.map(Arc::new),
             scratch,
             temporary,
-            loaded: OnceLock::new(),
+            loaded: Mutex::default(),
             unloaded: OnceLock::new(),
             at_startup: OnceLock::new(),
             saved: OnceLock::new(),
@@ -237,8 +238,12 @@ impl Files {
         unloaded.retain(|directory| self.scratch.is_none() && !directory.starts_with(SCRATCH));
         self.unloaded.get_or_init(|| unloaded);
         let loaded = self.difference().await?;
-        self.loaded.get_or_init(|| loaded);
+        *self.loaded() = Some(loaded);
         Ok(())
+    }
+
+    fn loaded(&self) -> MutexGuard<'_, Option<Difference>> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns where to write the file at `address`, or `None` if this rehearsal has no such place.
@@ -276,7 +281,7 @@ impl Files {
     /// Returns the changes since the start, or since `load`.
     pub(super) async fn read(&self) -> io::Result<Vec<Store>> {
         let mut difference = self.difference().await?;
-        if let Some(loaded) = self.loaded.get() {
+        if let Some(loaded) = &*self.loaded() {
             difference.subtract(loaded);
         }
         for path in self.confinement.iter().flat_map(|files| files.written()) {
@@ -337,6 +342,7 @@ impl Files {
             own: SavedFiles::read(&Tree::new("/"), self.own_changes())?,
             view: view.transpose()?.unwrap_or_default(),
             written: written.collect(),
+            has_sample: self.loaded().is_some(),
         };
         self.saved.get_or_init(|| saved);
         Ok(())
@@ -358,6 +364,7 @@ impl Files {
         if let Some(files) = &self.confinement {
             files.reset_written(saved.written.clone());
         }
+        self.loaded().take_if(|_| !saved.has_sample);
         Ok(())
     }
 

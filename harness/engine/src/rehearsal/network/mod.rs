@@ -21,7 +21,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
 use rehearsal_clock::{Clock, Time};
 use rehearsal_containment::{Event, FileLog, GoHooks, Machine, Scope, Table, Target, Unavailable};
 use rehearsal_core::driver::ContainerSettings;
@@ -31,7 +30,7 @@ use rehearsal_manifest::protocol::postgres::POSTGRES;
 use rehearsal_manifest::{Dependency, Endpoint, Manifest, Process};
 use rehearsal_preload::Library;
 use rehearsal_preload::stacks::{Position, Recorder, Stack};
-use rehearsal_process::{Driver, Pid, ProcessSpec, procfs};
+use rehearsal_process::{Driver, ProcessSpec};
 
 use self::sightings::Observer;
 pub(super) use self::sightings::role_of;
@@ -44,9 +43,6 @@ use super::start_cache::StartCache;
 const OBSTACLE_WAIT: Duration = Duration::from_secs(2);
 /// The same for a command, which may well finish without that address, as it does without its telemetry.
 const COMMAND_OBSTACLE_WAIT: Duration = Duration::from_secs(8);
-/// A process that is stopped, or that is stuck in a loop, never sends its deferred reports.
-const FLUSH_WAIT: Duration = Duration::from_secs(3);
-const FLUSH_POLL: Duration = Duration::from_millis(2);
 
 /// A failure to redirect the connections of a process.
 #[derive(Debug, thiserror::Error)]
@@ -396,37 +392,6 @@ impl Redirects {
     /// Makes the processes note the files that they use in `file_log`, if there is one.
     pub(super) fn with_file_log(self, file_log: Option<FileLog>) -> Self {
         Self { file_log, ..self }
-    }
-
-    /// Asks those of the running `processes` and their descendants that defer their reports to send them.
-    pub(super) async fn flush_file_log(&self, processes: Vec<Pid>) {
-        let Some(log) = self
-            .file_log
-            .as_ref()
-            .filter(|log| log.has_deferred_reports())
-        else {
-            return;
-        };
-        let mut asked: Vec<Pid> = processes.into_iter().flat_map(procfs::tree).collect();
-        asked
-            .retain(|pid| log.awaits_reports(pid.as_raw()) && kill(*pid, Signal::SIGWINCH).is_ok());
-        let answers = async {
-            while asked.iter().any(|pid| log.awaits_reports(pid.as_raw())) {
-                tokio::time::sleep(FLUSH_POLL).await;
-            }
-        };
-        if tokio::time::timeout(FLUSH_WAIT, answers).await.is_err() {
-            log.record_missing_reports();
-        }
-    }
-
-    /// Lets a later [`Self::flush_file_log`] ask the same `processes` again.
-    pub(super) fn reopen_file_log(&self, processes: Vec<Pid>) {
-        if let Some(log) = &self.file_log {
-            for pid in processes.into_iter().flat_map(procfs::tree) {
-                log.await_more_reports(pid.as_raw());
-            }
-        }
     }
 
     /// Contains a process, and gives it the preloaded library.
