@@ -194,10 +194,14 @@ impl<'a> Player<'a> {
 
     async fn play(&mut self) -> Result<(), Ended> {
         let mut is_set_up = false;
+        let mut has_ended = false;
         for step in self.job.run.steps(self.job.migrates) {
             match step {
                 Step::Deploy { servers, workers } => self.deploy(servers, workers).await?,
                 Step::Migrate => {
+                    if has_ended {
+                        self.observation.unmigrated = Some(self.deployment.state().await?);
+                    }
                     self.rehearsal().migrate().await?;
                     self.rehearsal().advance_new_sequences().await?;
                     self.deployment.disturb();
@@ -210,12 +214,15 @@ impl<'a> Player<'a> {
                 }
                 Step::WarmUp => self.warm_up().await?,
                 Step::Submit(version) => {
-                    self.begin().await;
+                    self.begin().await?;
                     self.submit(version, self.job.run.messages()).await?;
                 }
                 Step::SubmitUntilCut(version) => self.submit_until_cut(version).await?,
                 Step::Work(Wait::Overlap) => self.overlap().await?,
-                Step::Work(Wait::End) => self.work_to_end().await?,
+                Step::Work(Wait::End) => {
+                    self.work_to_end().await?;
+                    has_ended = true;
+                }
             }
         }
         self.observation.state = Some(self.deployment.state().await?);
@@ -335,6 +342,7 @@ impl<'a> Player<'a> {
     }
 
     async fn warm_up(&mut self) -> Result<(), Ended> {
+        self.observation.cold = Some(self.deployment.state().await?);
         for number in 1..=WARM_UPS {
             self.submit(Version::Old, number).await?;
             self.settle(self.pace().message_pause()).await?;
@@ -343,14 +351,16 @@ impl<'a> Player<'a> {
     }
 
     /// Marks the start of the work that is judged.
-    async fn begin(&mut self) {
+    async fn begin(&mut self) -> Result<(), Ended> {
         if self.job.is_second() {
             self.deployment.pass(STAGGER).await;
         }
+        self.observation.before = Some(self.deployment.state().await?);
         self.submitted = Some(Submitted {
             calls: self.deployment.calls().answered.len(),
             entry: self.rehearsal().history().last(),
         });
+        Ok(())
     }
 
     /// Submits a message once. A user whose request fails during a deploy may not try again.
@@ -394,7 +404,7 @@ impl<'a> Player<'a> {
     }
 
     async fn submit_until_cut(&mut self, version: Version) -> Result<(), Ended> {
-        self.begin().await;
+        self.begin().await?;
         let rehearsal = self.rehearsal();
         let fault = match &self.job.run.cut {
             Cut::Enqueue(call) => Some(self.fault(call, Effect::Hold(None))),

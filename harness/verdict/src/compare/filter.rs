@@ -141,6 +141,30 @@ impl Filter {
         [subtract(&items, &self.idle), lost]
     }
 
+    /// Returns the addresses of the records that differ between two states of one run, with `*` in place of IDs.
+    pub(crate) fn changed_between(
+        &self,
+        before: &State,
+        after: &State,
+    ) -> BTreeMap<String, StoreKind> {
+        let lists = self.changes(before).into_iter().zip(self.changes(after));
+        let changed = lists
+            .flat_map(|(before, after)| [subtract(&before, &after), subtract(&after, &before)]);
+        let expiring = [before, after].map(|state| self.apply(&state.expiring, &state.period));
+        let items = changed
+            .flatten()
+            .chain(subtract(&expiring[1], &expiring[0]));
+        let items = items.filter(|item| !self.is_temporary(item));
+        items
+            .map(|item| {
+                (
+                    skeleton_address(&item.address(), &item.store),
+                    item.store.kind,
+                )
+            })
+            .collect()
+    }
+
     /// Returns whether `item` is the record that a process made for itself before the workload of
     /// `state` began. Recovery may change that record, for example to mark the process as dead.
     pub(super) fn is_registration(&self, item: &Item, state: &State) -> bool {

@@ -13,8 +13,9 @@ use rehearsal_manifest::Version::{self, New, Old};
 use super::problem::{Exception, Normal, Problem, Symptom, combine};
 use super::recording::{Failure, Form, Observation, Recording, Subject};
 use super::run::{Call, Cut, Direction, Order, Prologue, Run, Script};
+use super::work::Work;
 use crate::behavior::baseline::uncompared;
-use crate::compare::{FileBookkeeping, Filter, References, State};
+use crate::compare::{Deviation, FileBookkeeping, Filter, References, State};
 use crate::model::health::workers;
 use crate::recording::control::FirstControls;
 
@@ -55,6 +56,8 @@ pub struct Outcome {
     pub(super) problems: Vec<Problem>,
     pub(super) exception: Option<Exception>,
     pub(super) doubt: Option<Doubt>,
+    /// Whether its message changes nothing even with one version, so that it had no work to get wrong.
+    pub(super) is_idle: bool,
     /// See [`Observation::keys`].
     pub(super) keys: IndexSet<String>,
 }
@@ -130,12 +133,22 @@ pub fn judge(
             Prologue::Cold
         },
         references: [None; 2],
+        is_idle: false,
         states: None,
         judged,
     };
-    if let Some(references) = judge.find_references() {
-        judge.accept(references)?;
-        judge.judge_mixed_runs();
+    judge.judge_prologue()?;
+    // The first message may do work that leaves none for the later ones, as when it refreshes all that is due.
+    if judge.prologue == Prologue::Warm && judge.has_spent_work() {
+        // An idle run shows nothing, unless it has failed even so.
+        let outcomes = &mut judge.judged.outcomes;
+        outcomes.retain_mut(|one| !std::mem::take(&mut one.is_idle) || !one.problems.is_empty());
+        judge.judged.gaps.clear();
+        judge.judged.lacks_job = false;
+        judge.prologue = Prologue::Cold;
+        judge.references = [None; 2];
+        judge.states = None;
+        judge.judge_prologue()?;
     }
     Ok(judge.judged)
 }
@@ -150,6 +163,8 @@ struct Judge<'a> {
     prologue: Prologue,
     /// The reference of each version that can do the work by itself.
     references: [Option<&'a Observation>; 2],
+    /// See [`Outcome::is_idle`].
+    is_idle: bool,
     /// Set once it is known whether states can be compared.
     states: Option<States>,
     judged: Judged,
@@ -162,6 +177,58 @@ enum States {
 }
 
 impl<'a> Judge<'a> {
+    /// Judges the references and the mixed runs with the current prologue.
+    fn judge_prologue(&mut self) -> Result<(), RolloutError> {
+        let Some(references) = self.find_references() else {
+            return Ok(());
+        };
+        self.is_idle = false;
+        self.accept(references)?;
+        if self.has_no_work() {
+            let gap = "its work, because the message changes nothing in either version";
+            self.judged.gaps.push(gap.to_owned());
+            // Like a sample that fails, it may only not fit the deployment.
+            if self.subject.form != Form::Action {
+                return Ok(());
+            }
+            self.is_idle = true;
+        }
+        self.judge_mixed_runs();
+        Ok(())
+    }
+
+    /// Returns whether the message changes nothing in any version that accepts it, and is not meant to.
+    fn has_no_work(&self) -> bool {
+        let manifest = self.manifests[New as usize];
+        let is_allowed = manifest.explore.may_do_nothing.contains(&self.subject.kind);
+        // The rules tell whether a message with a terminal state is finished.
+        let filter = self
+            .filter()
+            .filter(|_| !is_allowed && manifest.terminal.is_empty());
+        filter.is_some_and(|filter| {
+            let mut references = self.references.into_iter().flatten();
+            references.all(|run| Work::of_message(run, &filter).is_some_and(|work| work.is_empty()))
+        })
+    }
+
+    /// Returns whether the warm-up of the old version has done work that its message then does not.
+    fn has_spent_work(&self) -> bool {
+        let compare = || {
+            let run = self.references[Old as usize]?;
+            let filter = self.filter()?;
+            Some(Work::of_message(run, &filter)?.includes(&Work::of_warm_up(run, &filter)?))
+        };
+        compare() == Some(false)
+    }
+
+    /// Returns the work that both versions do by themselves, and `run` does not.
+    fn find_missing_work(&self, run: &Observation) -> Option<Vec<Deviation>> {
+        let [old, new] = self.references;
+        let filter = self.filter()?;
+        let work = |run| Work::of_message(run, &filter);
+        Some(work(run)?.find_missing(&[work(old?)?, work(new?)?]))
+    }
+
     /// Returns what a run has shown, or else asks for that run.
     fn observe(&mut self, script: Script, cut: &Cut) -> Option<&'a Observation> {
         let run = self.run(script, cut);
@@ -479,7 +546,7 @@ impl<'a> Judge<'a> {
         let (problems, exception) = normal.find_unfinished(run);
         let deviations = match (self.states.as_ref()?, &run.state) {
             (States::Comparable(references), Some(state)) => references.compare(state),
-            _ => Vec::new(),
+            _ => self.find_missing_work(run).unwrap_or_default(),
         };
         Some((combine(problems, deviations), exception))
     }
@@ -524,6 +591,7 @@ impl<'a> Judge<'a> {
             problems: Vec::new(),
             exception: None,
             doubt,
+            is_idle: self.is_idle,
             keys: run.keys.iter().cloned().collect(),
         }
     }

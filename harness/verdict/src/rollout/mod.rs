@@ -8,6 +8,7 @@
 //! | `run` | The steps of each run |
 //! | `recording` | What the runs have shown |
 //! | `judge` | An [`Outcome`] for each mixed run, and the runs that are still missing |
+//! | `work` | What the message of one run has changed |
 //! | `problem` | What has gone wrong in one run |
 //! | `report` | The deploy plan, and one finding for each cause |
 
@@ -18,6 +19,7 @@ mod report;
 mod run;
 #[cfg(test)]
 mod tests;
+mod work;
 
 pub use self::judge::{Judged, Outcome, RolloutError, judge};
 pub use self::recording::{FILE, Failure, Form, Observation, Recording, Request, Subject};

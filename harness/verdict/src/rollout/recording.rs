@@ -77,7 +77,7 @@ pub struct Subject {
     pub declared: BTreeSet<Version>,
     /// Whether the process that gets the submission is a worker too, and so cannot be replaced after the workers.
     pub is_combined: bool,
-    /// Whether saved results show that it runs the same code in both versions.
+    /// Whether saved results and a control run of each version show that it runs the same code in both versions.
     pub is_unchanged: bool,
     pub runs: Vec<(Run, Observation)>,
 }
@@ -102,6 +102,15 @@ pub struct Observation {
     pub failure: Option<Failure>,
     /// The final state, unless there is a `failure`.
     pub state: Option<State>,
+    /// The state before the warm-up, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold: Option<State>,
+    /// The state just before the submission.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<State>,
+    /// The state after all work, if the migration follows that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmigrated: Option<State>,
     /// The calls that have done work since the submission, each with the version of its process.
     pub calls: Vec<(Version, AnsweredCall)>,
     /// When the system first fell silent after the submission, if work was still pending then.

@@ -90,6 +90,7 @@ enum Mark {
 impl Mark {
     fn of(outcome: &Outcome) -> Self {
         match &outcome.doubt {
+            _ if outcome.problems.is_empty() && outcome.is_idle => Self::Inconclusive,
             _ if outcome.problems.is_empty() => Self::Passed,
             Some(Doubt::Harness) => Self::Error,
             Some(Doubt::TestMessage | Doubt::ReusedKey) => Self::Warning,
@@ -177,6 +178,10 @@ impl<'a> Report<'a> {
         };
         if self.is_partial || self.jobs.iter().any(|job| !job.missing.is_empty()) {
             Some("some runs are missing")
+        } else if self.tests().any(|test| test.outcome.is_idle) {
+            Some(
+                "an action changes nothing; give it work in `messages.setup`, or add it to `explore.may_do_nothing`",
+            )
         } else if self.request.shard.is_none() && !self.jobs.iter().any(is_tested) {
             Some("no message works with the old version")
         } else if self.request.shard.is_none() && self.jobs.iter().all(|job| job.lacks_job) {
@@ -311,7 +316,7 @@ impl<'a> Report<'a> {
             facts.push(Fact::new(
                 "skipped",
                 format!(
-                    "{unchanged}: the saved results of `explore` depend on nothing that differs"
+                    "{unchanged}: it uses nothing that differs, and a control run of each version agrees"
                 ),
             ));
         }

@@ -331,6 +331,73 @@ fn workers_that_do_nothing_leave_no_answer() {
     );
 }
 
+/// Judges a release with a migration. `observe` gives the mails of a run before its warm-up, before its message
+/// and at its end.
+fn with_mails(observe: impl Fn(&Run) -> [usize; 3]) -> Rollout {
+    let mut rollout = Rollout::new(Form::Action, true);
+    let manifest = manifest("");
+    loop {
+        let recording = &mut rollout.recording;
+        let judged = judge([&manifest; 2], recording, &recording.subjects[0]).unwrap();
+        if judged.missing.is_empty() {
+            rollout.jobs = vec![judged];
+            return rollout;
+        }
+        for run in judged.missing {
+            let [cold, before, state] = observe(&run).map(|mails| Some(state(mails)));
+            let observation = Observation {
+                cold: cold.filter(|_| run.prologue == Prologue::Warm),
+                before,
+                state,
+                ..works(run.script)
+            };
+            recording.subjects[0].runs.push((run, observation));
+        }
+    }
+}
+
+#[test]
+fn a_message_that_the_warm_up_leaves_no_work_is_tested_without_one() {
+    for (mails_on_new_schema, verdicts) in [(1, &[][..]), (0, &[Exit::Failed])] {
+        let rollout = with_mails(|run| match (run.prologue, run.script) {
+            (Prologue::Warm, _) => [0, 1, 1],
+            (_, Script::NewSchema) => [0, 0, mails_on_new_schema],
+            _ => [0, 0, 1],
+        });
+        assert_eq!(rollout.verdicts(), verdicts);
+        assert_eq!(rollout.report().shortfall(), None);
+    }
+}
+
+#[test]
+fn a_message_that_does_the_work_after_the_warm_up_needs_no_further_run() {
+    let rollout = with_mails(|_| [0, 6, 7]);
+    assert_eq!(rollout.recording.subjects[0].runs.len(), 8);
+    assert_eq!(rollout.report().answer(), "safe to deploy and to roll back");
+}
+
+#[test]
+fn an_action_that_changes_nothing_has_no_cell_that_is_ok() {
+    let rollout = with_mails(|_| [0; 3]);
+    assert!(
+        rollout
+            .report()
+            .answer()
+            .starts_with("no answer: an action changes nothing")
+    );
+    assert!(rollout.report().runs().all(|run| run.result == "unknown"));
+}
+
+#[test]
+fn work_that_both_versions_do_must_be_done_although_its_amount_varies() {
+    let rollout = with_mails(|run| match run.script {
+        Script::SecondReference(_) => [0, 6, 8],
+        Script::OldMessage => [0, 6, 6],
+        _ => [0, 6, 7],
+    });
+    assert_eq!(rollout.verdicts(), [Exit::Failed]);
+}
+
 #[test]
 fn an_exception_is_reported_once() {
     let retried = Observation {
