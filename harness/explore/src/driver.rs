@@ -37,6 +37,8 @@ pub enum Progress<'a> {
     UnusableCache(&'a io::Error),
     /// The results cannot be saved for a later run.
     NotSaved(&'a io::Error),
+    /// Each kind of message whose saved results seem valid is about to get one control run.
+    Recheck,
     /// The control runs are about to start. If there are saved results, this says which are used. With
     /// `--job`, only the plan knows that.
     Controls(Option<&'a Reuse>),
@@ -118,6 +120,12 @@ fn run(
         let warn = |error: &_| on_progress(Progress::UnusableCache(error));
         loaded.inspect_err(warn).ok()?
     });
+    if let Some((saved, earlier)) = saved.as_ref().zip(earlier.as_mut())
+        && !earlier.reuse.kinds.is_empty()
+    {
+        on_progress(Progress::Recheck);
+        saved.recheck(request, earlier, interrupt)?;
+    }
     let (mut recording, prepared) = loop {
         let reuse = earlier.as_ref().map(|earlier| &earlier.reuse);
         on_progress(Progress::Controls(

@@ -75,6 +75,14 @@ impl SavedRecording {
         })
     }
 
+    /// Passes the recording to `read`, and keeps it for the next use.
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Recording) -> T) -> T {
+        let recording = self.take();
+        let result = read(&recording);
+        *self.parsed.lock().unwrap_or_else(PoisonError::into_inner) = Some(recording);
+        result
+    }
+
     fn take(&self) -> Recording {
         let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
         let parse = || Recording::from_json(&self.json).expect("it was parsed before");
@@ -285,7 +293,7 @@ fn attempt(
         slot.block_on(async {
             let saved = earlier.map(|earlier| (earlier.results.take(), earlier));
             let controls = match &saved {
-                Some((saved, earlier)) if loads.is_empty() && !earlier.is_edited => Controls {
+                Some((saved, _)) if loads.is_empty() => Controls {
                     recorded: saved.first.without_loads(),
                     afterward: Vec::new(),
                 },

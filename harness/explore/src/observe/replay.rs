@@ -85,7 +85,6 @@ pub fn replay(
     let earlier = saved
         .as_mut()
         .and_then(|saved| saved.load(&kinds, Replays::parse).ok()?);
-    let is_edited = earlier.as_ref().is_none_or(|earlier| earlier.is_edited);
     let (mut all, reused) =
         earlier.map_or_default(|earlier| (earlier.results, earlier.reuse.kinds));
     let is_reused = |name: &String| reused.contains(&Some(name.clone()));
@@ -101,7 +100,7 @@ pub fn replay(
         .filter(|name| !is_reused(name))
         .cloned()
         .collect();
-    if is_edited || !names.is_empty() {
+    if reused.is_empty() || !names.is_empty() {
         let logs = saved.as_ref().map(|saved| saved.logs.clone());
         let mut on_replay = |replay: Replay| {
             all.replays.push(replay.clone());

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::evidence::{AnsweredCall, FileAccess, Moment, Reason};
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::{DeliveryOrder, Passed, RehearsalError};
+use rehearsal_engine::rehearsal::{DeliveryOrder, Passed, Plan, RehearsalError};
 use rehearsal_manifest::{Manifest, Restart};
 use rehearsal_verdict::compare::State;
 use rehearsal_verdict::judge::classify::Assessment;
@@ -28,7 +28,7 @@ use rehearsal_verdict::{JudgeError, Mark};
 
 use crate::error::ExploreError;
 use crate::source::TracedCall;
-use crate::system::deployment::{Context, Deployment};
+use crate::system::deployment::{Context, Deployment, Ended, Paused};
 use crate::system::inject::kill_if_slow_to_exit;
 use crate::system::timings::Part;
 
@@ -150,6 +150,21 @@ fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
 }
 
 impl Setup {
+    pub(crate) fn plan(&self, context: &Context) -> Plan {
+        let mut plan = context.plan(&self.load, self.messages, self.variant);
+        plan.set_delivery_order(DeliveryOrder::Serial);
+        if self.is_recorded {
+            plan.enable_recording();
+        }
+        if self.has_stacks {
+            plan.enable_stacks();
+        }
+        for (role, process) in &context.manifest().processes {
+            plan.set_instances(role.clone(), process.instances.min(1));
+        }
+        plan
+    }
+
     pub(crate) fn of(run: &Serial) -> Self {
         let order: Vec<String> = run
             .order
@@ -416,17 +431,7 @@ impl Client<'_> {
 }
 
 async fn start(context: &Context, part: Part, setup: &Setup) -> Result<Deployment, RehearsalError> {
-    let mut plan = context.plan(&setup.load, setup.messages, setup.variant);
-    plan.set_delivery_order(DeliveryOrder::Serial);
-    if setup.is_recorded {
-        plan.enable_recording();
-    }
-    if setup.has_stacks {
-        plan.enable_stacks();
-    }
-    for (role, process) in &context.manifest().processes {
-        plan.set_instances(role.clone(), process.instances.min(1));
-    }
+    let plan = setup.plan(context);
     let title = format!("control run {}", setup.name);
     context
         .start(part, &setup.name, &title, &plan, &setup.load)
@@ -470,36 +475,61 @@ pub(crate) async fn end_all(
     let ending = deployments
         .into_iter()
         .enumerate()
-        .map(|(index, deployment)| match &results {
-            Ok(results) => {
-                let assessment = &results[index].assessment;
-                deployment.end(assessment.mark().conclusion(), assessment.describe())
-            }
-            Err(error) => deployment.end(Conclusion::Error, vec![error.to_string()]),
+        .map(|(index, deployment)| {
+            let (conclusion, problems) = conclude(results.as_ref().map(|all| &all[index]));
+            deployment.end(conclusion, problems)
         });
     let ended = join_all(ending).await;
     let refusals = ended.iter().flat_map(|run| run.refusals.iter().cloned());
     let refusals = Vec::from_iter(refusals.collect::<BTreeSet<_>>());
-    let mut results = results.map_err(|error| error.after(&refusals))?;
-    for (result, ended) in results.iter_mut().zip(ended) {
-        result.run.file_access = ended.file_access;
-        if !result.is_repeat {
-            result
-                .assessment
-                .add_check(&Check::new(&ended.check, &ended.entries), result.has_aged);
-        }
-        if result.assessment.mark() != Mark::Survived {
-            let mut reasons = result.assessment.describe();
-            let exception = result.run.symptoms.exceptions.last();
-            reasons.extend(exception.map(|trace| trace.explain(manifest, &result.run.calls)));
-            return Err(ExploreError::Judge(JudgeError::FailsWithoutFaults {
-                mark: result.assessment.mark(),
-                reasons,
-                history: ended.history,
-            }));
-        }
+    let results = results.map_err(|error| error.after(&refusals))?;
+    let checked = results.into_iter().zip(ended);
+    let checked = checked.map(|(result, ended)| result.check(manifest, ended));
+    Ok(checked.collect::<Result<_, _>>()?)
+}
+
+/// Ends a fault-free run, and keeps its processes if they have a saved state. Returns `None` unless it has passed.
+pub(crate) async fn end_keeping(
+    manifest: &Manifest,
+    deployment: Deployment,
+    result: Result<Unchecked, RehearsalError>,
+) -> Option<(FaultFree, Option<Paused>)> {
+    let (conclusion, problems) = conclude(result.as_ref());
+    let unfit = Some(Vec::new());
+    let (ended, paused) = deployment.end_test(conclusion, problems, unfit).await;
+    if let Ok(Ok(run)) = result.map(|result| result.check(manifest, ended)) {
+        return Some((run, paused));
     }
-    Ok(results.into_iter().map(|result| result.run).collect())
+    paused?.end().await;
+    None
+}
+
+fn conclude(result: Result<&Unchecked, &RehearsalError>) -> (Conclusion, Vec<String>) {
+    match result {
+        Ok(Unchecked { assessment, .. }) => (assessment.mark().conclusion(), assessment.describe()),
+        Err(error) => (Conclusion::Error, vec![error.to_string()]),
+    }
+}
+
+impl Unchecked {
+    fn check(mut self, manifest: &Manifest, ended: Ended) -> Result<FaultFree, JudgeError> {
+        self.run.file_access = ended.file_access;
+        if !self.is_repeat {
+            let check = Check::new(&ended.check, &ended.entries);
+            self.assessment.add_check(&check, self.has_aged);
+        }
+        if self.assessment.mark() == Mark::Survived {
+            return Ok(self.run);
+        }
+        let mut reasons = self.assessment.describe();
+        let exception = self.run.symptoms.exceptions.last();
+        reasons.extend(exception.map(|trace| trace.explain(manifest, &self.run.calls)));
+        Err(JudgeError::FailsWithoutFaults {
+            mark: self.assessment.mark(),
+            reasons,
+            history: ended.history,
+        })
+    }
 }
 
 /// Restarts every process with SIGKILL, and with SIGTERM too if `graceful`. Returns the state after

@@ -20,6 +20,7 @@ use rehearsal_run::{Exit, Interrupt, Scheduler, Slot};
 use rehearsal_verdict::model::health::workers;
 use rehearsal_verdict::model::kinds::{job_of, kinds};
 use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::model::reuse::Kind;
 use rehearsal_verdict::model::routine::Routine;
 use rehearsal_verdict::recording::control::{FirstControls, Variant};
 use rehearsal_verdict::rollout::{self, FILE, Form, Judged, Recording, Subject, judge};
@@ -159,7 +160,7 @@ pub fn run(
         request: setup.request.clone(),
         idle: None,
         migrates: false,
-        subjects: subjects(environment, &setup)?,
+        subjects: subjects(environment, &setup, interrupt)?,
         unbuilt: setup.unbuilt,
     };
     let request = Request {
@@ -239,10 +240,11 @@ fn thread_error(error: std::io::Error) -> ExploreError {
     RehearsalError::Thread(error).into()
 }
 
-/// Returns the kinds of message of this shard, without any run.
+/// Returns the kinds of message of this shard, without any mixed run.
 fn subjects(
     environment: &Arc<Environment>,
     setup: &Setup<'_>,
+    interrupt: &Interrupt,
 ) -> Result<Vec<Subject>, ExploreError> {
     let manifest = environment.manifest();
     if !manifest.messages.can_be_submitted() {
@@ -253,12 +255,13 @@ fn subjects(
         let names = setup.request.job_names.join("`, `");
         return Err(JudgeError::unknown_job(names, manifest.messages.kinds.keys()).into());
     }
-    let unchanged = find_unchanged(environment, setup.exploration);
     let shard = setup.request.shard;
     let own = selected.into_iter().enumerate();
     let own =
         own.filter(|(index, _)| shard.is_none_or(|shard| index % shard.of + 1 == shard.number));
-    let subjects = own.map(|(_, kind)| {
+    let own: Vec<String> = own.map(|(_, kind)| kind).collect();
+    let unchanged = find_unchanged(environment, setup.exploration, &own, interrupt)?;
+    let subjects = own.into_iter().map(|kind| {
         let submit = manifest.messages.submit_of(Some(&kind));
         let is_declared = |version: &Version| {
             (*version == Version::New || setup.has_old_manifest)
@@ -284,20 +287,26 @@ fn subjects(
     Ok(subjects.collect())
 }
 
-/// Returns the kinds that run the same code in both versions. Without saved results, that is not known of any.
-fn find_unchanged(environment: &Arc<Environment>, request: &Request) -> BTreeSet<String> {
+/// Returns the `selected` kinds that run the same code in both versions. Without saved results, that is not known
+/// of any.
+fn find_unchanged(
+    environment: &Arc<Environment>,
+    request: &Request,
+    selected: &[String],
+    interrupt: &Interrupt,
+) -> Result<BTreeSet<String>, ExploreError> {
     let manifest = environment.manifest().of(Version::New);
     // The saved results show a new migration only through the files that `prepare` has read.
     let has_unseen_migration = manifest.prepare.is_empty() && !manifest.migration().is_empty();
-    if environment.ignores_cache() || has_unseen_migration {
-        return BTreeSet::new();
-    }
-    let saved = Saved::new(environment, "explore", request);
-    let unchanged =
-        saved.and_then(|saved| saved.find_unchanged(&kinds(manifest).into_iter().collect()));
-    let only = || manifest.messages.kinds.keys().next().cloned();
-    let unchanged = unchanged.unwrap_or_default().into_iter();
-    unchanged.filter_map(|kind| kind.or_else(only)).collect()
+    let is_allowed = !environment.ignores_cache() && !has_unseen_migration;
+    let Some(Ok(saved)) = is_allowed.then(|| Saved::new(environment, "explore", request)) else {
+        return Ok(BTreeSet::new());
+    };
+    let name = |kind: Kind| kind.or_else(|| manifest.messages.kinds.keys().next().cloned());
+    let is_selected = |kind: &Kind| name(kind.clone()).is_some_and(|name| selected.contains(&name));
+    let kinds = kinds(manifest).into_iter().filter(is_selected).collect();
+    let unchanged = saved.find_unchanged(request, kinds, interrupt)?;
+    Ok(unchanged.into_iter().filter_map(name).collect())
 }
 
 /// Runs the migration by itself, and returns whether it has changed any state.

@@ -3,10 +3,14 @@
 //! The unit of reuse is a kind of message, with its control runs and all its tests. A new test is never
 //! compared with an old control run, because the date alone can make them differ.
 //!
+//! A kind is reused if none of its inputs has changed (`batch`), and a new control run agrees (`recheck`).
+//!
 //! An entry of the cache is a directory. It has the files of the failed tests, and one compressed file
 //! with two lines: the [`Batch`]es and the results. Each checkout and each choice of options has its own
 //! entry, but a new checkout starts from the newest entry of any other.
 
+mod batch;
+mod recheck;
 mod sample;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,60 +26,35 @@ use flate2::write::GzEncoder;
 use rehearsal_core::private_dir::{create_output_dir, remove_tree};
 use rehearsal_core::redact::redactor;
 use rehearsal_engine::rehearsal::Environment;
-use rehearsal_inputs::{
-    CacheDirectory, Checkout, FileLog, Freshness, Inputs, MAX_AGE, short_digest,
-};
+use rehearsal_inputs::{CacheDirectory, Checkout, FileLog, Inputs, short_digest};
+use rehearsal_manifest::protocol::s3::S3Config;
 use rehearsal_manifest::sample::Sample;
 use rehearsal_manifest::{Manifest, Version};
-use rehearsal_run::Keep;
 use rehearsal_run::shards::copy_files;
+use rehearsal_run::{Interrupt, Keep};
 use rehearsal_verdict::model::kinds::kinds;
 use rehearsal_verdict::model::reuse::{Kind, Reuse};
-use rehearsal_verdict::{Mark, Outcome, Request, TestPlan};
-use serde::{Deserialize, Serialize};
+use rehearsal_verdict::{Mark, Outcome, Recording, Request, TestPlan};
 
+use self::batch::{Batch, Comparison, Messages, Workload};
+use crate::error::ExploreError;
+use crate::observe::recorder::{SavedRecording, new_context};
 use crate::system::clock::wall_time;
-use crate::system::file_logs::{FileLogs, Subject};
+use crate::system::file_logs::FileLogs;
 
 /// Enough for several projects, each with a few shards.
 const MAX_ENTRIES: usize = 32;
 const FILE: &str = "results.jsonl.gz";
 /// See [`Environment::circumstances`].
 const MANIFEST: &str = "the manifest";
+const CONTAINMENT: &str = "the containment of files";
 const HARNESS: &str = "the `rehearse` program";
-
-type Messages = BTreeMap<Kind, Option<String>>;
-
-/// What the results of one run depend on.
-#[derive(Serialize, Deserialize)]
-struct Batch {
-    recorded: SystemTime,
-    /// A digest for each of [`Environment::circumstances`], and for the harness itself.
-    circumstances: BTreeMap<String, String>,
-    prepare: Inputs,
-    /// The inputs of a system without work.
-    startup: Inputs,
-    workloads: Vec<Workload>,
-}
-
-/// What the results for one kind of message depend on, or those for a race of two kinds.
-#[derive(Serialize, Deserialize)]
-struct Workload {
-    subject: Subject,
-    /// A digest of the sample or the content that the harness submits.
-    message: Option<String>,
-    files: Inputs,
-    /// Whether each test of the kind has a verdict.
-    is_complete: bool,
-}
 
 /// The saved results, and how far a run can use them.
 #[derive(Clone)]
 pub(crate) struct Earlier<T> {
     pub(crate) results: T,
     pub(crate) reuse: Reuse,
-    /// Whether a source file has changed since a system was last started. It may then fail to start.
-    pub(crate) is_edited: bool,
 }
 
 /// The results of a run, including those that it has reused.
@@ -99,10 +78,9 @@ pub(crate) struct Saved {
     run: String,
     opened: SystemTime,
     circumstances: BTreeMap<String, String>,
-    /// See [`Workload::message`].
     messages: Messages,
     /// The entry that was loaded, and its batches with the newest first.
-    loaded: Option<(PathBuf, Vec<Batch>)>,
+    loaded: Option<(PathBuf, Arc<Vec<Batch>>)>,
     pub(crate) logs: FileLogs,
 }
 
@@ -156,6 +134,15 @@ impl Saved {
         let mut circumstances: BTreeMap<_, _> = circumstances
             .map(|(name, value)| (name, checkout.digest_text(&value)))
             .collect();
+        // The harness reads these files itself, so no log has them.
+        let dependencies = manifest.dependencies.values();
+        let stores = dependencies.filter_map(|dependency| dependency.config.get::<S3Config>());
+        for (bucket, from) in stores.flat_map(|store| &store.buckets) {
+            if let Some(from) = from {
+                let files = checkout.digest_tree(&std::path::absolute(from)?);
+                circumstances.insert(format!("a file of the bucket `{bucket}`"), files);
+            }
+        }
         let harness = checkout.digest(Path::new("/proc/self/exe"));
         circumstances.insert(HARNESS.to_owned(), harness.unwrap_or_default());
         Ok(Self {
@@ -210,43 +197,94 @@ impl Saved {
             now: self.opened,
             checkout: Checkout::new(&manifest.root)?,
         };
-        let earlier = Earlier {
-            results,
-            reuse: comparison.choose(&batches, kinds),
-            is_edited: batches.first().is_none_or(|newest| {
-                newest.startup.compare(&mut comparison.checkout) != Freshness::Same
-            }),
-        };
-        self.loaded = Some((entry, batches));
-        Ok(Some(earlier))
+        let reuse = comparison.choose(&batches, kinds);
+        self.loaded = Some((entry, Arc::new(batches)));
+        Ok(Some(Earlier { results, reuse }))
     }
 
-    /// Returns the `kinds` whose saved results would be valid for both versions of the manifest. Such a kind runs
-    /// the same code with the same packages in both.
-    pub(crate) fn find_unchanged(&self, kinds: &BTreeSet<Kind>) -> io::Result<BTreeSet<Kind>> {
-        let Some(entry) = self.candidates()?.into_iter().next() else {
+    /// Makes each kind that `earlier` would reuse run again, unless a new control run agrees with its saved ones.
+    ///
+    /// # Errors
+    /// If the run is interrupted.
+    pub(crate) fn recheck(
+        &self,
+        request: &Request,
+        earlier: &mut Earlier<SavedRecording>,
+        interrupt: &Interrupt,
+    ) -> Result<(), ExploreError> {
+        let (_, batches) = self.loaded.as_ref().expect("`earlier` was loaded");
+        let (context, _) = new_context(&self.environment, request);
+        let reuse = &mut earlier.reuse;
+        let check =
+            |saved: &_| recheck::find_changes(&context, saved, batches, &reuse.kinds, interrupt);
+        for (kind, cause) in earlier.results.inspect(check)? {
+            reuse.rerun(&kind, cause);
+            reuse.changed.insert(kind);
+        }
+        Ok(())
+    }
+
+    /// Returns the `kinds` whose saved results are valid for both versions of the manifest, as a control run of
+    /// each version confirms. Such a kind runs the same code with the same packages in both.
+    ///
+    /// # Errors
+    /// If the run is interrupted.
+    pub(crate) fn find_unchanged(
+        &self,
+        request: &Request,
+        mut kinds: BTreeSet<Kind>,
+        interrupt: &Interrupt,
+    ) -> Result<BTreeSet<Kind>, ExploreError> {
+        let Ok((batches, saved)) = self.load_for_versions(&mut kinds) else {
             return Ok(BTreeSet::new());
         };
-        let (mut batches, _) = read_entry(&entry)?;
-        // The other circumstances affect the results, but not which code has run.
-        for batch in &mut batches {
-            batch.circumstances.retain(|name, _| name == MANIFEST);
+        for version in Version::BOTH {
+            let request = Request {
+                directory: request.directory.join(version.to_string()),
+                ..request.clone()
+            };
+            let (mut context, _) = new_context(&self.environment, &request);
+            context.version = version;
+            for (kind, _) in recheck::find_changes(&context, &saved, &batches, &kinds, interrupt)? {
+                kinds.remove(&kind);
+            }
         }
-        let mut unchanged = kinds.clone();
+        Ok(kinds)
+    }
+
+    /// Reads the entry, and removes the `kinds` that have other inputs in either version. Fails if none is left.
+    fn load_for_versions(
+        &self,
+        kinds: &mut BTreeSet<Kind>,
+    ) -> io::Result<(Arc<Vec<Batch>>, Recording)> {
+        let entry = self.candidates()?.into_iter().next();
+        let (mut batches, json) = read_entry(&entry.ok_or(io::ErrorKind::NotFound)?)?;
+        // A rollout also contains the directory of the old version.
+        let mut circumstances = self.circumstances.clone();
+        circumstances.remove(CONTAINMENT);
+        for batch in &mut batches {
+            batch.circumstances.remove(CONTAINMENT);
+        }
         for version in Version::BOTH {
             let manifest = self.environment.manifest().of(version);
             let checkout = Checkout::new(&manifest.root)?;
             let fingerprint = checkout.digest_text(&manifest.fingerprint());
+            circumstances.insert(MANIFEST.to_owned(), fingerprint);
             let mut comparison = Comparison {
                 messages: &self.messages,
-                circumstances: &BTreeMap::from([(MANIFEST.to_owned(), fingerprint)]),
+                circumstances: &circumstances,
                 now: self.opened,
                 checkout,
             };
-            let changed = comparison.choose(&batches, kinds).changed;
-            unchanged.retain(|kind| !changed.contains(kind));
+            let reuse = comparison.choose(&batches, kinds);
+            tracing::debug!(%version, reruns = ?reuse.reruns, "compared the saved inputs");
+            *kinds = reuse.kinds;
         }
-        Ok(unchanged)
+        if kinds.is_empty() {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        let saved = Recording::from_json(&json).map_err(io::Error::other)?;
+        Ok((Arc::new(batches), saved))
     }
 
     /// Copies the files of the reused tests into the run's `directory`.
@@ -268,7 +306,7 @@ impl Saved {
         let is_own = loaded
             .as_ref()
             .is_some_and(|(entry, _)| *entry == self.entry);
-        let mut batches = loaded.map_or_default(|(_, batches)| batches);
+        let mut batches = loaded.map_or_default(|(_, batches)| Arc::unwrap_or_clone(batches));
         if self.logs.has_started() {
             for batch in &mut batches {
                 let workloads = &mut batch.workloads;
@@ -308,16 +346,16 @@ impl Saved {
                 || io::Error::other("the harness cannot see which files the processes read");
             log.notes().ok_or_else(unseen)
         };
-        let startup = Inputs::new(&notes(self.logs.startup())?, &self.run, &mut checkout);
-        startup.check_unchanged_since(self.opened, &checkout)?;
+        let startup = Inputs::new(&notes(self.logs.startup())?, &self.run, &mut checkout)?;
+        startup.check_unchanged_since(self.opened)?;
         let mut workloads = Vec::new();
         for (subject, log) in self.logs.workloads() {
             // A control run that all kinds share can submit a message of a reused kind.
             if subject.is_among(results.reused) {
                 continue;
             }
-            let files = startup.additions(&notes(&log)?, &self.run, &mut checkout);
-            files.check_unchanged_since(self.opened, &checkout)?;
+            let files = startup.additions(&notes(&log)?, &self.run, &mut checkout)?;
+            files.check_unchanged_since(self.opened)?;
             workloads.push(Workload {
                 message: self.messages.get(&subject.kind).cloned().flatten(),
                 is_complete: !results.incomplete.contains(&subject.kind),
@@ -372,170 +410,4 @@ fn digest_message(manifest: &Manifest, kind: &Kind, checkout: &mut Checkout) -> 
     }
     let name = kind.as_ref().or(messages.kinds.keys().next())?;
     checkout.digest(messages.kinds.get(name)?.content.as_ref()?)
-}
-
-/// Compares saved batches with the present.
-struct Comparison<'a> {
-    messages: &'a Messages,
-    circumstances: &'a BTreeMap<String, String>,
-    now: SystemTime,
-    checkout: Checkout,
-}
-
-impl Comparison<'_> {
-    fn choose(&mut self, batches: &[Batch], kinds: &BTreeSet<Kind>) -> Reuse {
-        let mut reuse = Reuse {
-            changed: kinds.clone(),
-            ..Reuse::default()
-        };
-        let mut races = Vec::new();
-        let mut unsaved = kinds.clone();
-        for batch in batches {
-            let shared = self.find_shared_change(batch);
-            for workload in &batch.workloads {
-                let kind = &workload.subject.kind;
-                if workload.subject.against.is_some() {
-                    races.push(workload);
-                } else if unsaved.remove(kind) {
-                    if let Some(cause) = shared.clone().or_else(|| self.find_change(workload)) {
-                        reuse.rerun(kind, cause);
-                        continue;
-                    }
-                    reuse.changed.remove(kind);
-                    if workload.is_complete {
-                        reuse.kinds.insert(kind.clone());
-                    } else {
-                        reuse.rerun(kind, "the last run left some without a verdict".to_owned());
-                    }
-                }
-            }
-        }
-        // A race can reach code that neither kind runs alone.
-        for race in races {
-            if race.subject.is_among(&reuse.kinds)
-                && let Some(cause) = self.find_change(race)
-            {
-                reuse.rerun(&race.subject.kind, cause);
-                reuse.changed.insert(race.subject.kind.clone());
-            }
-        }
-        for kind in unsaved {
-            reuse.rerun(&kind, "they have no saved results".to_owned());
-        }
-        reuse
-    }
-
-    /// Describes a change that makes all results of `batch` stale.
-    fn find_shared_change(&mut self, batch: &Batch) -> Option<String> {
-        let [old, new] = [&batch.circumstances, self.circumstances];
-        let mut names = old.keys().chain(new.keys());
-        if let Some(name) = names.find(|name| old.get(*name) != new.get(*name)) {
-            return Some(format!("{name} has changed"));
-        }
-        let age = self.now.duration_since(batch.recorded);
-        if age.is_ok_and(|age| age > MAX_AGE) {
-            return Some("the saved results are over a week old".to_owned());
-        }
-        let mut inputs = [&batch.startup, &batch.prepare].into_iter();
-        inputs.find_map(|inputs| self.find_changed_file(inputs))
-    }
-
-    fn find_change(&mut self, workload: &Workload) -> Option<String> {
-        let message = self.messages.get(&workload.subject.kind);
-        if message.and_then(Option::as_ref) != workload.message.as_ref() {
-            return Some("the submitted sample or content has changed".to_owned());
-        }
-        self.find_changed_file(&workload.files)
-    }
-
-    fn find_changed_file(&mut self, inputs: &Inputs) -> Option<String> {
-        match inputs.compare(&mut self.checkout) {
-            Freshness::Stale(change) => Some(change.to_string()),
-            Freshness::Same | Freshness::Edited => None,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rehearsal_inputs::{FileNote, FileUse};
-
-    use super::*;
-
-    /// Saves a batch, lets `change` edit it and the project, and returns the lines about the reuse.
-    fn choose(change: impl FnOnce(&mut Batch, &Path)) -> Vec<String> {
-        let project = tempfile::tempdir().unwrap();
-        let mut checkout = Checkout::new(project.path()).unwrap();
-        let root = checkout.root().to_owned();
-        let mut inputs = |name: &str| {
-            let notes = [(root.join(name), FileNote::new(FileUse::Read))].into();
-            Inputs::new(&notes, "the-run-id", &mut checkout)
-        };
-        let subjects = [("pay", None), ("ship", None), ("ship", Some("pay"))];
-        let workloads = subjects.map(|(kind, against)| Workload {
-            subject: Subject {
-                kind: Some(kind.to_owned()),
-                against: against.map(str::to_owned),
-            },
-            message: None,
-            files: inputs(against.map_or(kind, |_| "race")),
-            is_complete: true,
-        });
-        let mut batch = Batch {
-            recorded: SystemTime::UNIX_EPOCH + MAX_AGE,
-            circumstances: BTreeMap::new(),
-            prepare: inputs("schema"),
-            startup: inputs("settings"),
-            workloads: workloads.into(),
-        };
-        change(&mut batch, &root);
-        let mut comparison = Comparison {
-            messages: &Messages::new(),
-            circumstances: &BTreeMap::new(),
-            now: SystemTime::UNIX_EPOCH + MAX_AGE * 3 / 2,
-            checkout: Checkout::new(&root).unwrap(),
-        };
-        let kinds = ["pay", "ship"].map(|kind| Some(kind.to_owned())).into();
-        let facts = comparison.choose(&[batch], &kinds).facts(true).into_iter();
-        let reruns = facts.filter(|(label, _)| *label == "run again");
-        reruns.map(|(_, text)| text).collect()
-    }
-
-    #[test]
-    fn a_file_reruns_the_kinds_that_depend_on_it() {
-        for (file, expected) in [
-            ("README", None),
-            ("pay", Some("the tests of `pay`, because pay is new")),
-            ("race", Some("the tests of `ship`, because race is new")),
-            ("schema", Some("all tests, because schema is new")),
-            ("settings", Some("all tests, because settings is new")),
-        ] {
-            let reruns = choose(|_, root| fs::write(root.join(file), "").unwrap());
-            assert_eq!(reruns, Vec::from_iter(expected));
-        }
-    }
-
-    #[test]
-    fn a_result_is_stale_for_reasons_other_than_files() {
-        assert_eq!(
-            choose(|batch, _| batch.recorded = SystemTime::UNIX_EPOCH),
-            ["all tests, because the saved results are over a week old"]
-        );
-        assert_eq!(
-            choose(|batch, _| drop(batch.circumstances.insert("TZ".to_owned(), String::new()))),
-            ["all tests, because TZ has changed"]
-        );
-        assert_eq!(
-            choose(|batch, _| batch.workloads[0].message = Some(String::new())),
-            ["the tests of `pay`, because the submitted sample or content has changed"]
-        );
-        assert_eq!(
-            choose(|batch, _| batch.workloads[0].is_complete = false),
-            ["the tests of `pay`, because the last run left some without a verdict"]
-        );
-        assert_eq!(
-            choose(|batch, _| drop(batch.workloads.remove(0))),
-            ["the tests of `pay`, because they have no saved results"]
-        );
-    }
 }

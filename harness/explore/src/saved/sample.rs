@@ -18,10 +18,13 @@ const MAX_TOKEN_LEN: usize = 64;
 /// A row that a test has written is at most this many seconds older than its sample.
 const TEST_SECONDS: f64 = 60.0;
 
+/// The pattern for a date with a time of day.
+pub(super) const ISO_TIME: &str =
+    r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d(?::?\d\d)?)?";
+
 /// A date with a time of day, a Unix time, or a word that may be a token.
 static VALUE: LazyLock<Regex> = LazyLock::new(|| {
-    let time = r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d(?::?\d\d)?)?";
-    let pattern = format!(r"(?-u)(?<time>{time}|\b\d{{10,19}}(?:\.\d+)?\b)|[\w+/=-]{{10,}}");
+    let pattern = format!(r"(?-u)(?<time>{ISO_TIME}|\b\d{{10,19}}(?:\.\d+)?\b)|[\w+/=-]{{10,}}");
     Regex::new(&pattern).expect("the pattern is valid")
 });
 
@@ -75,7 +78,7 @@ impl Masks {
             if found.name("time").is_some() {
                 let age = self.now.and_then(|now| Some(now - parse_time(word, now)?));
                 age.map_or_else(|| word.to_owned(), describe_age)
-            } else if word.len() <= MAX_TOKEN_LEN && (is_opaque(word) || is_uuid(word)) {
+            } else if is_token(word) {
                 let next = self.tokens.len();
                 format!("<{}>", self.tokens.entry(word.to_owned()).or_insert(next))
             } else {
@@ -90,8 +93,10 @@ impl Masks {
     }
 }
 
-fn is_uuid(word: &str) -> bool {
-    word.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+/// Returns whether `word` looks as if it was drawn at random.
+pub(super) fn is_token(word: &str) -> bool {
+    let is_uuid = word.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    word.len() <= MAX_TOKEN_LEN && (is_opaque(word) || is_uuid)
 }
 
 fn describe_age(seconds: f64) -> String {

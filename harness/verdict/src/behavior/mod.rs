@@ -1,6 +1,7 @@
 //! What a system does without faults: its calls, and the states in which it must end.
 
 pub mod baseline;
+pub mod recheck;
 pub mod servers;
 pub mod sweepers;
 pub mod workload;

@@ -6,6 +6,8 @@
 pub mod control;
 pub mod test;
 
+use std::collections::BTreeSet;
+
 use rehearsal_core::evidence::{FileAccess, interned, is_default};
 use rehearsal_manifest::{Manifest, SavedManifest};
 use serde::{Deserialize, Serialize};
@@ -15,7 +17,7 @@ use self::test::{RecordedTest, TestRun};
 use crate::model::flow::SourcedCall;
 use crate::model::point::{Load, TestCase};
 use crate::model::request::Request;
-use crate::model::reuse::Reuse;
+use crate::model::reuse::{Kind, Reuse};
 
 /// The name of the file in a run's directory. It has the JSON of a [`Recording`], compressed with gzip.
 pub const FILE: &str = "recording.json.gz";
@@ -106,6 +108,27 @@ impl Recording {
             }
         }
         self.reuse = reuse;
+    }
+
+    /// Returns a recording that has only the control runs of `kinds`.
+    #[must_use]
+    pub fn controls_of(&self, kinds: &BTreeSet<Kind>) -> Self {
+        let mut earlier: Vec<_> = self.all_first().cloned().collect();
+        earlier.retain_mut(|controls| controls.retain(kinds));
+        Self {
+            version: self.version,
+            manifest: SavedManifest::default(),
+            request: self.request.clone(),
+            first: self.first.without_loads(),
+            earlier,
+            reuse: Reuse::default(),
+            further: self.further.clone(),
+            concurrent: Vec::new(),
+            tests: Vec::new(),
+            sources: Vec::new(),
+            file_access: FileAccess::default(),
+            is_complete: false,
+        }
     }
 
     /// Returns the first controls of this exploration, and then those of each earlier one.

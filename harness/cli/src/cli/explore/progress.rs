@@ -71,6 +71,9 @@ impl<'a> ProgressPrinter<'a> {
             Progress::NotSaved(error) => printable(&format!(
                 "the results are not saved for later runs: {error}\n"
             )),
+            Progress::Recheck => {
+                "checking the saved results with a control run for each job\n".to_owned()
+            }
             Progress::Controls(reuse) => self.describe_controls(reuse),
             Progress::NoReuse { kind, reason } => {
                 let tests = kind.map_or_else(String::new, |kind| format!(" of `{kind}`"));

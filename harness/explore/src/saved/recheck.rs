@@ -1,0 +1,280 @@
+//! Makes one new control run for each kind of message whose saved results seem valid.
+//!
+//! The files are not all that a result depends on, and the log of their uses may have a gap. So a kind is reused
+//! only if it still has the same calls and effects, and runs no code beyond its saved inputs.
+//!
+//! The kinds share their processes. A difference on those counts only if fresh processes show it too.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+
+use regex::{Captures, Regex};
+use rehearsal_core::evidence::interned;
+use rehearsal_core::redact::redactor;
+use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_inputs::{Checkout, FileLog, FileNotes, Inputs};
+use rehearsal_run::{Interrupt, Slot};
+use rehearsal_verdict::Recording;
+use rehearsal_verdict::behavior::recheck::{Departure, SavedControls};
+use rehearsal_verdict::model::reuse::Kind;
+use rehearsal_verdict::recording::control::{FaultFree, Serial};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use super::batch::Batch;
+use super::sample::{ISO_TIME, is_token};
+use crate::error::ExploreError;
+use crate::observe::recorder::run_jobs;
+use crate::observe::serial::{Setup, end_keeping, submit_all};
+use crate::system::deployment::{Context, Deployment, Paused};
+use crate::system::timings::Part;
+
+/// A start takes about as long as the control runs of this many kinds on warm processes.
+const KINDS_PER_START: usize = 6;
+
+/// Returns those of `kinds` that must run again, each with the cause. `context` has the version to run.
+///
+/// # Errors
+/// If the run is interrupted.
+pub(super) fn find_changes(
+    context: &Context,
+    saved: &Recording,
+    batches: &Arc<Vec<Batch>>,
+    kinds: &BTreeSet<Kind>,
+    interrupt: &Interrupt,
+) -> Result<Vec<(Kind, String)>, ExploreError> {
+    let controls = comparable(&saved.controls_of(kinds));
+    let controls = controls.and_then(|saved| SavedControls::new(context.manifest(), &saved));
+    let controls = Arc::new(controls);
+    let kinds: Vec<Kind> = kinds.iter().cloned().collect();
+    let starts = (kinds.len() / KINDS_PER_START).clamp(1, context.request.jobs.get());
+    let jobs = kinds
+        .chunks(kinds.len().div_ceil(starts).max(1))
+        .map(|kinds| {
+            let kinds = kinds.to_vec();
+            let controls = Arc::clone(&controls);
+            let checker = Checker {
+                context: context.clone(),
+                batches: Arc::clone(batches),
+                warm: None,
+            };
+            move |slot: &Slot| slot.block_on(checker.check_all(Option::as_ref(&controls), kinds))
+        });
+    let results = run_jobs(jobs.collect(), interrupt)?.into_iter();
+    let changes = results.collect::<Result<Vec<_>, _>>();
+    Ok(changes.map_err(RehearsalError::Thread)?.concat())
+}
+
+/// Returns a copy without the texts that differ between two runs of the harness, although nothing has changed.
+/// Those are the masks of secrets, the times of a sample, which move with its age, and its tokens, which each
+/// harvest draws again.
+fn comparable<T: Serialize + DeserializeOwned>(value: &T) -> Option<T> {
+    static TEXT: LazyLock<Regex> = LazyLock::new(|| {
+        let mask = r#"\*\*\*(?:\((?u:[^)"])*\))?|digest:[0-9a-f]+"#;
+        let time = format!(r"{ISO_TIME}|\d{{4}}-\d\d-\d\d|\b\d\d?:\d\d(?::\d\d)?\b");
+        // An escape is matched only so that it does not become part of a word.
+        let pattern =
+            format!(r"(?-u)(?<varying>{mask}|{time})|\\(?:u\w{{4}}|[[:ascii:]])|[\w+/=-]{{10,}}");
+        Regex::new(&pattern).expect("the pattern is valid")
+    });
+    let json = interned::scope(|| serde_json::to_string(value)).ok()?;
+    let json = redactor().json(&json);
+    let json = TEXT.replace_all(&json, |found: &Captures<'_>| {
+        let word = &found[0];
+        // A long name can look random too, but has few digits.
+        let digits = word.bytes().filter(u8::is_ascii_digit).count();
+        let is_drawn = digits >= 3 && word.parse::<f64>().is_err() && is_token(word);
+        let varies = found.name("varying").is_some() || is_drawn;
+        if varies { "***" } else { word }.to_owned()
+    });
+    interned::scope(|| serde_json::from_str(&json)).ok()
+}
+
+/// The files that some processes have used.
+#[derive(Default)]
+struct Uses {
+    log: FileLog,
+    /// The notes up to the end of their last job.
+    seen: FileNotes,
+}
+
+impl Uses {
+    /// Returns the notes that have changed since the last call, or `None` if any may be missing.
+    fn take_new(&mut self) -> Option<FileNotes> {
+        let mut new = self.log.notes()?;
+        let earlier = std::mem::replace(&mut self.seen, new.clone());
+        new.retain(|path, note| earlier.get(path) != Some(note));
+        Some(new)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Processes {
+    /// They start before the sample is loaded, and stay for the next kind.
+    Shared,
+    /// They start as those of the saved control runs did.
+    Fresh,
+}
+
+/// Checks kinds one after another.
+struct Checker {
+    context: Context,
+    batches: Arc<Vec<Batch>>,
+    warm: Option<(Paused, Uses)>,
+}
+
+impl Checker {
+    async fn check_all(
+        mut self,
+        saved: Option<&SavedControls>,
+        kinds: Vec<Kind>,
+    ) -> Vec<(Kind, String)> {
+        let may_share = kinds.len() > 1 && self.context.request.reuse;
+        let mut changes = Vec::new();
+        for kind in kinds {
+            let control = saved.and_then(|saved| saved.control(&kind));
+            let Some((saved, (control, routine))) = saved.zip(control) else {
+                changes.push((kind, "they have no saved control run".to_owned()));
+                continue;
+            };
+            self.context.routine = watch::channel(Arc::new(routine.clone())).1;
+            if may_share && self.check(saved, &control, Processes::Shared).await.is_ok() {
+                continue;
+            }
+            // These processes would not report the same code for a second job.
+            self.end().await;
+            if let Err(difference) = self.check(saved, &control, Processes::Fresh).await {
+                changes.push((kind, format!("a control run {difference}")));
+            }
+        }
+        self.end().await;
+        changes
+    }
+
+    async fn end(&mut self) {
+        if let Some((paused, _)) = self.warm.take() {
+            paused.end().await;
+        }
+    }
+
+    /// Makes the run `control`. The error says how it differs from the saved ones.
+    async fn check(
+        &mut self,
+        saved: &SavedControls,
+        control: &Serial,
+        processes: Processes,
+    ) -> Result<(), String> {
+        let (paused, uses) = self.warm.take().unzip();
+        let mut uses = uses.unwrap_or_default();
+        let is_warm = paused.is_some();
+        let run = self.run(control, processes, paused, &uses.log).await;
+        let (run, paused) = run.ok_or_else(|| Departure::Fails.to_string())?;
+        let notes = uses.take_new();
+        self.warm = paused.map(|paused| (paused, uses));
+        let departure = comparable(&run).map_or(Some(Departure::Fails), |run| {
+            saved.compare(control, &run, is_warm)
+        });
+        let result = match departure {
+            Some(departure) => Err(departure.to_string()),
+            None => self.check_code(&control.load.kind, notes),
+        };
+        tracing::debug!(kind = control.load.kind, is_warm, ?result, "rechecked");
+        result
+    }
+
+    fn check_code(&self, kind: &Kind, notes: Option<FileNotes>) -> Result<(), String> {
+        let known = self.batches.iter().find_map(|batch| batch.inputs_of(kind));
+        let known = known.expect("a kind that may be reused has a batch");
+        let root = &self.context.manifest().of(self.context.version).root;
+        let unknown = notes.and_then(|notes| {
+            let mut checkout = Checkout::new(root).ok()?;
+            Inputs::find_unknown(&known, &notes, &self.context.request.run, &mut checkout).ok()
+        });
+        match unknown {
+            Some(None) => Ok(()),
+            Some(Some(path)) => Err(format!("uses more of {}", path.display())),
+            None => Err("uses files that the harness cannot follow".to_owned()),
+        }
+    }
+
+    /// Returns `None` if the run does not pass. The control runs that follow then report why.
+    async fn run(
+        &self,
+        control: &Serial,
+        processes: Processes,
+        paused: Option<Paused>,
+        log: &FileLog,
+    ) -> Option<(FaultFree, Option<Paused>)> {
+        let context = &self.context;
+        let setup = Setup::of(control);
+        let name = setup.name.replace("fault-free", "recheck");
+        let title = format!("control run {name}");
+        let is_shared = processes == Processes::Shared;
+        let mut plan = setup.plan(context);
+        plan.set_file_log(log.clone());
+        if is_shared {
+            plan.defer_sample();
+        }
+        let load = &control.load;
+        let deployment = match paused {
+            Some(paused) => context
+                .resume(paused, &name, &title, &plan, load)
+                .await
+                .ok(),
+            None => context
+                .start(Part::Controls, &name, &title, &plan, load)
+                .await
+                .ok(),
+        };
+        let deployment = Deployment::into_control(deployment?);
+        let submit = async {
+            if is_shared {
+                deployment.wait_until_steady().await?;
+                if !deployment.is_warm() {
+                    // Without a saved state, the next kind only gets processes of its own.
+                    let _ = deployment.save_state().await;
+                }
+                deployment.rehearsal().load_sample(&plan).await?;
+            }
+            let deployments = std::slice::from_ref(&deployment);
+            let mut results = submit_all(deployments, std::slice::from_ref(control)).await?;
+            Ok(results.remove(0))
+        };
+        let result = submit.await;
+        end_keeping(context.manifest(), deployment, result).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_masks_times_and_tokens_are_left_out() {
+        let row = |text: &str| {
+            comparable(&json!({ "text": text, "id": 9_007_199_254_740_993_u64 })).unwrap()
+        };
+        for (one, other, is_same) in [
+            ("***(KEY#3f9a12)", "***(KEY#77aa01)", true),
+            ("2027-01-15 08:00:00.25+00", "2027-01-16T09:30:00", true),
+            ("Doors open at 8:15", "Doors open at 19:45", true),
+            (
+                "Use\n9f86d081884c7d659a2feaa0",
+                "Use\n60303ae22b998861bce3b28f",
+                true,
+            ),
+            (
+                "SendMonthlyStatementJob",
+                "SendQuarterlyStatementJob",
+                false,
+            ),
+            ("You owe 12.50", "You owe 25.00", false),
+            ("waiting_for_payment", "waiting_for_shipment", false),
+        ] {
+            assert_eq!(row(one) == row(other), is_same, "{one}");
+        }
+    }
+}
