@@ -23,6 +23,7 @@ mod record;
 mod reference_system;
 mod reports;
 mod rust_guide;
+mod saved_results;
 mod security;
 mod shards;
 mod summary;

@@ -1,0 +1,5 @@
+FIELD = "order"
+
+
+def ships_once():
+    return True
