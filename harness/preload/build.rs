@@ -37,8 +37,9 @@ fn main() {
     if target.starts_with("aarch64") {
         compiler.arg("-mno-outline-atomics");
     }
-    // One wrapper must reach another even if the program has a function of the same name.
-    compiler.arg("-Wl,-Bsymbolic-functions");
+    // One wrapper must reach another even if the program has a function of the same name. Zig,
+    // which builds the releases, lacks `-Bsymbolic-functions`.
+    compiler.arg("-Wl,-Bsymbolic");
     compiler.args(["-shared", "-fPIC", "-s", "-Wl,--entry=probe"]);
     compiler.args(sources());
     compiler.args(["-ldl", "-lpthread", "-o"]);

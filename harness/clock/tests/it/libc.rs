@@ -179,6 +179,15 @@ fn only_a_read_of_a_list_of_authorities_is_replaced() {
     }
 }
 
+#[test]
+fn a_wrapper_reaches_another_although_the_program_defines_that_name() {
+    // The library's `fopen64` calls its `fopen`.
+    let fixture = Fixture::build("cc -rdynamic -DOWN_FOPEN it/reader.c");
+    let script = "echo theirs > cacert.pem; ./program ./cacert.pem r";
+    let output = fixture.run(script, fixture.without_clock());
+    assert_eq!(output, "theirs\nours\n");
+}
+
 #[tokio::test]
 async fn a_thread_that_waits_for_the_supervisor_is_not_idle() {
     let fixture = Fixture::build("cc it/supervised.c");

@@ -1,6 +1,11 @@
 /* Prints the first line of a file, once for each function that opens files. */
 #define _GNU_SOURCE
+#include <fcntl.h>
 #include <stdio.h>
+
+#ifdef OWN_FOPEN
+FILE *fopen(const char *path, const char *mode) { return fdopen(open(path, O_RDONLY), mode); }
+#endif
 
 int main(int count, char **arguments) {
     char line[64];
