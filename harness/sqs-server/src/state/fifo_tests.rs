@@ -410,3 +410,20 @@ mod order {
         }
     }
 }
+
+#[test]
+fn dead_letters_get_a_new_retention_period_and_are_all_redriven() {
+    let mut state = QueueStore::new(config());
+    create(&mut state, "dead.fifo", &[("MessageRetentionPeriod", "60")]).unwrap();
+    let dead = state.config.arn("dead.fifo");
+    let policy = format!(r#"{{"deadLetterTargetArn":"{dead}","maxReceiveCount":1}}"#);
+    create(&mut state, QUEUE, &[("RedrivePolicy", &policy)]).unwrap();
+    send(&mut state, "g", "one", at(0));
+    send(&mut state, "g", "two", at(0));
+    assert_eq!(state.queue(QUEUE).unwrap().counts().visible, 2);
+    receive(&mut state, 10, at(0));
+    assert!(receive(&mut state, 10, at(50)).is_empty());
+    let task = Uuid::from_u128(9);
+    (state.start_move_task(task, &dead, None, None, at(100))).unwrap();
+    assert_eq!(bodies(&receive(&mut state, 10, at(100))), ["one", "two"]);
+}

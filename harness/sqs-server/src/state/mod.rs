@@ -668,6 +668,10 @@ impl QueueStore {
         }
         for mut message in dead {
             message.source = Some(source.to_owned());
+            // Only a FIFO queue starts the retention period again.
+            if queue.fifo.is_some() {
+                message.sent = now;
+            }
             queue.add_moved(message);
         }
     }

@@ -386,8 +386,9 @@ impl Queue {
             fifo.add_member(message.group(), key);
         }
         self.ages.insert((message.sent, key));
-        // This is a placeholder until the caller sets the real state.
-        message.state = MessageState::Visible(self.next_ticket);
+        // The caller sets the real state, which removes this position from the index. Positions start
+        // at 1, so no other message has it.
+        message.state = MessageState::Visible(0);
         self.messages.insert(key, message);
         key
     }
