@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Response, StatusCode};
 use uuid::Uuid;
 
@@ -16,6 +17,7 @@ use crate::api_error::{ApiError, ErrorCode};
 use crate::callers::{self, CALLER};
 use crate::context::{Probe, Shared};
 use crate::json;
+use crate::other_service::{OtherService, RequestParts, is_health_check};
 
 /// The maximum request size. JSON escaping can make a 1 MiB message up to six times larger.
 const MAX_REQUEST_LEN: usize = 8 << 20;
@@ -59,12 +61,21 @@ pub(crate) async fn handle(
         };
         return Ok(admin_response(result));
     }
+    let service = OtherService::of(RequestParts {
+        target: head.uri.path_and_query().map_or("/", PathAndQuery::as_str),
+        header: &|name| head.headers.get(name)?.to_str().ok(),
+        body: body.as_deref().unwrap_or_default(),
+    });
+    if let Some(service) = service {
+        let (media_type, error) = service.error();
+        return Ok(respond(400, media_type, error.into_bytes()));
+    }
     let port = (!callers::is_from_harness(&head.headers)).then_some(probe.port);
     let form = header("content-type").starts_with("application/x-www-form-urlencoded");
     if target.is_empty() && (form || parameters.contains("Action=")) {
         return Ok(reject_query_protocol());
     }
-    if head.method == Method::GET && target.is_empty() {
+    if head.method == Method::GET && target.is_empty() && is_health_check(&path) {
         return Ok(about());
     }
     let result = match (body, target.strip_prefix("AmazonSQS.")) {

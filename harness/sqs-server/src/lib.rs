@@ -31,6 +31,7 @@ mod error;
 mod http;
 mod journal;
 mod json;
+mod other_service;
 mod receipt;
 mod server;
 mod settings;
@@ -39,4 +40,5 @@ mod time;
 
 pub use callers::OWN_APPLICATION;
 pub use error::QueueError;
+pub use other_service::{OtherService, RequestParts};
 pub use server::{QueueOptions, QueueServer};

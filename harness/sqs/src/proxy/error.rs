@@ -2,6 +2,7 @@
 
 use rehearsal_proxy::http::dialect::Rejection;
 use rehearsal_proxy::http::message::ResponseMessage;
+use rehearsal_sqs_server::OtherService;
 use serde_json::{Map, Value, json};
 
 use super::SqsReply;
@@ -100,14 +101,15 @@ pub(super) fn query_protocol() -> Rejection {
         "<?xml version=\"1.0\"?>\n<ErrorResponse><Error><Type>Sender</Type>\
          <Code>UnsupportedOperation</Code><Message>{text}</Message></Error></ErrorResponse>\n"
     );
-    let response = ResponseMessage::new(400, "text/xml", body);
-    Rejection {
-        response: Box::new(ResponseMessage {
-            keep_alive: false,
-            ..response
-        }),
-        reason: "rejected a request in the SQS query protocol".to_owned(),
-    }
+    let reason = "rejected a request in the SQS query protocol";
+    reject("text/xml", body, reason.to_owned())
+}
+
+/// Rejects a request for another AWS service, in the format that its client can parse.
+pub(super) fn other_service(service: &OtherService) -> Rejection {
+    let (media_type, body) = service.error();
+    let reason = format!("rejected a request for {}", service.name());
+    reject(media_type, body, reason)
 }
 
 /// Rejects a request whose `x-amz-target` is not an SQS action.
@@ -133,12 +135,16 @@ pub(super) fn denied(reason: &str) -> Rejection {
 
 fn rejection(name: &str, text: &str) -> Rejection {
     let body = json!({"__type": format!("com.amazon.coral.service#{name}"), "message": text});
-    let response = ResponseMessage::new(400, super::MEDIA_TYPE, body.to_string());
+    let reason = format!("rejected a request: {text}");
+    reject(super::MEDIA_TYPE, body.to_string(), reason)
+}
+
+fn reject(media_type: &str, body: String, reason: String) -> Rejection {
     Rejection {
         response: Box::new(ResponseMessage {
             keep_alive: false,
-            ..response
+            ..ResponseMessage::new(400, media_type, body)
         }),
-        reason: format!("rejected a request: {text}"),
+        reason,
     }
 }

@@ -11,9 +11,10 @@
 //! The embedded server reports the actual outcome of deletions in an extra response header. The
 //! proxy reads that header and does not pass it on to the client.
 //!
-//! Requests in the legacy query protocol are rejected with an explanation. Requests that are not
-//! SQS actions, such as health checks, are forwarded as plain HTTP calls. An external server gets
-//! them only if they read.
+//! Requests in the legacy query protocol are rejected with an explanation. So are requests for other
+//! AWS services, whose effects no test could isolate or compare. Other requests that are not SQS
+//! actions, such as health checks, are forwarded as plain HTTP calls. An external server gets them
+//! only if they read.
 //!
 //! Requests to real AWS get a new signature before they are forwarded.
 
@@ -46,6 +47,7 @@ use rehearsal_proxy::http::dialect::{Dialect, Plain, Rejection};
 use rehearsal_proxy::http::message::{RequestMessage, ResponseMessage};
 use rehearsal_proxy::intercept::{Call, Proxy, ProxyContext, Reply, Request};
 use rehearsal_sqs_server::admin::DELETIONS;
+use rehearsal_sqs_server::{OtherService, RequestParts};
 
 /// Opens a proxy in front of an SQS server.
 ///
@@ -146,7 +148,7 @@ impl SqsDialect {
         message: &mut RequestMessage,
     ) -> Result<Request, Rejection> {
         let Some(SqsRequest { action, body, .. }) = request.get() else {
-            // An emulator serves other services, such as S3, at the same address.
+            // An emulator has an API of its own at the same address.
             if rehearsal_proxy::http::is_read_only(&message.method) {
                 return Ok(request);
             }
@@ -163,6 +165,26 @@ impl SqsDialect {
         // Some servers take the queue from the path.
         message.target = "/".into();
         Ok(request)
+    }
+
+    /// Refuses a request for another AWS service. The refusal is the harness's, so whatever the system
+    /// does next is not its failure.
+    fn require_sqs(&self, message: &RequestMessage) -> Result<(), Rejection> {
+        let request = RequestParts {
+            target: &message.target,
+            header: &|name| message.headers.get(name),
+            body: &message.body,
+        };
+        let Some(service) = OtherService::of(request) else {
+            return Ok(());
+        };
+        let name = service.name();
+        let protocol = if name == "S3" { "s3" } else { "http" };
+        self.context.report_refusal(&format_args!(
+            "{service}; add a dependency with `protocol: {protocol}` and another address, and make \
+             that the endpoint of the {name} client"
+        ));
+        Err(error::other_service(&service))
     }
 
     fn read_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection> {
@@ -196,6 +218,7 @@ impl SqsDialect {
 
 impl Dialect for SqsDialect {
     fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection> {
+        self.require_sqs(message)?;
         let parsed = self.read_request(message);
         if !self.names.is_confined() {
             return parsed;

@@ -49,6 +49,8 @@ struct Provided {
     values: BTreeMap<String, String>,
     /// The interceptors of the proxies for external servers.
     external: Vec<Arc<Passthrough>>,
+    /// The interceptors of the other proxies.
+    own: Vec<Arc<Passthrough>>,
 }
 
 /// No message exists yet.
@@ -89,6 +91,14 @@ impl Preparation<'_> {
             .iter()
             .flat_map(|proxy| proxy.refusals())
             .collect::<Vec<_>>();
+        // A command may do without a call that the harness's own server cannot serve.
+        for refusal in provided.own.iter().flat_map(|proxy| proxy.refusals()) {
+            if result.is_ok() {
+                (self.report)(&format!("warning: during `prepare`, {refusal}"));
+            } else {
+                denied.push(refusal);
+            }
+        }
         let mut has_kept = false;
         for (name, lease) in &provided.leases {
             denied.extend(lease.lease.refusals(name).await);
@@ -146,6 +156,8 @@ impl Preparation<'_> {
             let interceptor = Arc::new(Passthrough::new(has_address));
             if matches!(dependency.provide, Provide::External { .. }) {
                 provided.external.push(Arc::clone(&interceptor));
+            } else {
+                provided.own.push(Arc::clone(&interceptor));
             }
             let context = |server| ProxyContext {
                 listen_ip,

@@ -131,6 +131,24 @@ async fn serves_home_page() {
 }
 
 #[tokio::test]
+async fn answers_no_other_get_with_success() {
+    let server = server().await;
+    let signed = "Authorization: AWS4-HMAC-SHA256 Credential=k/20270101/r/s3/aws4_request\r\n";
+    for (path, headers, expected) in [
+        ("/", signed, "for S3"),
+        ("/uploads/a.csv", "", "for S3"),
+        ("/?Action=Publish&Version=2010-03-31", "", "for SNS"),
+        ("/a.csv", "", "UnknownOperationException"),
+    ] {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: h\r\n{headers}\r\n");
+        let (status, _, body) = exchange(server.address(), request.as_bytes()).await;
+        assert_eq!(status, 400, "{path}");
+        assert!(body.contains(expected), "{body}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn query_protocol_is_rejected_in_xml() {
     let server = server().await;
     let body = "Action=CreateQueue&QueueName=jobs";
