@@ -25,6 +25,10 @@ pub(crate) enum InstallError {
     )]
     NoMaven,
     #[error(
+        "cannot download Kafka, because REHEARSE_NO_DOWNLOAD is set; set KAFKA_HOME to an unpacked release of Kafka 4"
+    )]
+    TurnedOff,
+    #[error(
         "cannot download Kafka, because neither XDG_CACHE_HOME nor HOME is set; set one of them, or KAFKA_HOME"
     )]
     NoCache,
@@ -88,6 +92,12 @@ async fn download(context: &ServerContext<'_>) -> Result<PathBuf, InstallError> 
     let jars = cache.join(VERSION);
     if jars.is_dir() {
         return Ok(jars);
+    }
+    let no_download = registry
+        .environment()
+        .get(OsStr::new("REHEARSE_NO_DOWNLOAD"));
+    if no_download.is_some_and(|value| !value.is_empty()) {
+        return Err(InstallError::TurnedOff);
     }
     let maven =
         find_program(registry.environment(), "mvn", "MAVEN_HOME").ok_or(InstallError::NoMaven)?;

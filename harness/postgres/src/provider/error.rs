@@ -19,16 +19,13 @@ pub enum DatabaseError {
          searched:\n{}\n\
          to fix this, do one of the following:\n  \
          {}\n  \
-         export PG_BIN=/path/to/postgresql/bin\n  \
-         {fetch}",
+         export PG_BIN=/path/to/postgresql/bin",
         indent_lines(searched),
         Package::Postgres.install_command()
     )]
     NotFound {
         /// The locations that were searched, each with the reason that it was rejected.
         searched: Vec<String>,
-        /// The command that downloads an installation.
-        fetch: String,
     },
     /// An explicitly configured installation cannot be used.
     #[error("cannot use the PostgreSQL installation at {} ({origin}): {reason}", path.display())]
