@@ -22,17 +22,20 @@ pub struct FeatureText {
 }
 
 impl FeatureText {
-    /// Creates the source text. Strips any byte order mark, because the parser rejects it.
+    /// Creates the source text. Strips any byte order mark, because the parser rejects it. A
+    /// carriage return without a line feed becomes a line feed, because editors start a line there.
     pub fn new(path: impl Into<String>, text: &str) -> Arc<Self> {
         let path = path.into();
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let source = NamedSource::new(&path, text.to_owned());
+        let lines = Vec::from_iter(text.split("\r\n").map(|line| line.replace('\r', "\n")));
+        let text = lines.join("\r\n");
+        let source = NamedSource::new(&path, text.clone());
         let line_starts = std::iter::once(0)
             .chain(text.match_indices('\n').map(|(at, _)| at + 1))
             .collect();
         Arc::new(Self {
             path,
-            text: text.to_owned(),
+            text,
             line_starts,
             source,
         })
@@ -59,6 +62,16 @@ impl FeatureText {
         let indent = content.len() - content.trim_start().len();
         start + indent..(start + content.trim_end().len()).max(start + indent)
     }
+}
+
+/// Returns whether `c` is white space or cannot be seen. The joiners are not blank, because they are
+/// part of some Persian keywords.
+pub(crate) fn is_blank(c: char) -> bool {
+    c.is_whitespace()
+        || matches!(
+            c,
+            '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}' | '\u{feff}'
+        )
 }
 
 /// The type of a step: `Given`, `When` or `Then`. `And` and `But` inherit the type of the previous
@@ -278,7 +291,10 @@ impl DocString {
             .map(|line| line.trim_end_matches('\r'));
         let media_type = lines.next().map(str::trim).filter(|kind| !kind.is_empty());
         let mut content: Vec<&str> = lines.map(|line| dedent(line, indent)).collect();
-        if content.last().is_some_and(|line| line.trim().is_empty()) {
+        if content
+            .last()
+            .is_some_and(|line| line.chars().all(is_blank))
+        {
             content.pop();
         }
         Some(Self {
@@ -289,8 +305,8 @@ impl DocString {
 }
 
 fn dedent(line: &str, indent: usize) -> &str {
-    let whitespace = line.len() - line.trim_start_matches([' ', '\t']).len();
-    &line[whitespace.min(indent)..]
+    let whitespace = line.len() - line.trim_start_matches(is_blank).len();
+    &line[line.floor_char_boundary(whitespace.min(indent))..]
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ const HEADINGS: [&str; 8] = [
     "Examples",
 ];
 
-const STEP_KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
+pub(super) const STEP_KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
 
 /// Suggests a heading if `line` looks like a misspelled one. Returns `None` for a valid heading.
 fn suggest_heading(line: &str) -> Option<&'static str> {

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use cucumber::gherkin::{self, EnvError, GherkinEnv};
 
 use super::problem::{Problem, ProblemKind};
-use super::{chunk, heading};
+use super::{chunk, description, heading};
 use crate::library::parameter::nearest;
 use crate::scenario::FeatureText;
+
+const FENCES: [&str; 2] = ["\"\"\"", "```"];
 
 /// Returns the line numbers of the rows in the table that begins at byte offset `start`. Blank
 /// lines and comments between rows are skipped.
@@ -21,33 +23,22 @@ pub(crate) fn row_lines(text: &FeatureText, start: usize, rows: usize) -> Vec<us
         .collect()
 }
 
-/// Returns the line numbers of `description`, which follows the heading at byte offset `start`.
-pub(crate) fn description_lines(
-    text: &FeatureText,
-    start: usize,
-    description: Option<&str>,
-) -> Vec<usize> {
-    let first = text.line(start) + 1;
-    let mut source = (first..).zip(text.lines_from(first));
-    let lines = description.unwrap_or_default().lines().map(str::trim);
-    lines
-        .filter(|line| !line.is_empty())
-        .map_while(|line| {
-            Some(
-                source
-                    .find(|(_, source_line)| source_line.trim() == line)?
-                    .0,
-            )
-        })
-        .collect()
-}
-
 /// Lints a file that parsed successfully.
 pub(crate) fn problems(text: &Arc<FeatureText>, feature: &gherkin::Feature) -> Vec<Problem> {
     let mut lint = Lint {
         text,
         problems: Vec::new(),
     };
+    for (line, keyword) in heading::find_misspelled(text) {
+        lint.add(line, ProblemKind::MisspelledHeading { keyword });
+    }
+    // The steps below a misspelled heading are not further mistakes.
+    let has_all_headings = lint.problems.is_empty();
+    for (line, kind) in description::problems(text, feature) {
+        if has_all_headings || !matches!(kind, ProblemKind::IgnoredStep { .. }) {
+            lint.add(line, kind);
+        }
+    }
     let rule_scenarios = feature.rules.iter().flat_map(|rule| &rule.scenarios);
     let backgrounds = feature.background.iter();
     let backgrounds = backgrounds.chain(
@@ -57,21 +48,24 @@ pub(crate) fn problems(text: &Arc<FeatureText>, feature: &gherkin::Feature) -> V
             .filter_map(|rule| rule.background.as_ref()),
     );
     for background in backgrounds {
-        lint.check_description(background.span.start, background.description.as_deref());
-        background
-            .steps
-            .iter()
-            .filter_map(|step| step.table.as_ref())
-            .for_each(|table| lint.check_table(table));
+        lint.check_steps(&background.steps);
     }
     for scenario in feature.scenarios.iter().chain(rule_scenarios) {
         lint.check_scenario(scenario);
     }
-    for (line, keyword) in heading::find_misspelled(text) {
-        lint.add(line, ProblemKind::MisspelledHeading { keyword });
-    }
     lint.problems.sort_by_key(|problem| problem.span.start);
     lint.problems
+}
+
+/// Reports each step that follows a character at which an editor may start a line, although Gherkin
+/// does not. After a heading or in a comment, that step would be ignored.
+pub(crate) fn separated_steps(text: &Arc<FeatureText>) -> impl Iterator<Item = Problem> {
+    const SEPARATORS: [char; 5] = ['\u{b}', '\u{c}', '\u{85}', '\u{2028}', '\u{2029}'];
+    let lines = (1..).zip(text.lines_from(1)).filter(|(_, line)| {
+        let mut parts = line.trim().split(SEPARATORS).skip(1);
+        parts.any(description::starts_with_english_keyword)
+    });
+    lines.map(|(number, _)| Problem::at_line(text, number, ProblemKind::LineSeparator))
 }
 
 struct Lint<'a> {
@@ -86,14 +80,12 @@ impl Lint<'_> {
 
     fn check_scenario(&mut self, scenario: &gherkin::Scenario) {
         let line = self.text.line(scenario.span.start);
-        let problem_count = self.problems.len();
-        self.check_description(scenario.span.start, scenario.description.as_deref());
-        if scenario.steps.is_empty() && problem_count == self.problems.len() {
+        let span = scenario.span.start..scenario.span.end;
+        let is_explained = || (self.problems.iter()).any(|it| span.contains(&it.span.start));
+        if scenario.steps.is_empty() && !is_explained() {
             self.add(line, ProblemKind::NoSteps);
         }
-        for table in scenario.steps.iter().filter_map(|step| step.table.as_ref()) {
-            self.check_table(table);
-        }
+        self.check_steps(&scenario.steps);
         let keyword = scenario.keyword.to_lowercase();
         if scenario.examples.is_empty()
             && (keyword.contains("outline") || keyword.contains("template"))
@@ -149,6 +141,11 @@ impl Lint<'_> {
         {
             self.add(line, ProblemKind::UnusedColumn { name: name.clone() });
         }
+        for (index, name) in examples.rows[0].iter().enumerate() {
+            if examples.rows[0][..index].contains(name) {
+                self.add(line, ProblemKind::RepeatedColumn { name: name.clone() });
+            }
+        }
     }
 
     fn check_placeholders(&mut self, scenario: &gherkin::Scenario, header: &[String]) {
@@ -179,32 +176,30 @@ impl Lint<'_> {
         }
     }
 
-    /// Checks whether the first step of a scenario or background has a misspelled keyword. The
-    /// parser would treat that step as free-form description text.
-    fn check_description(&mut self, start: usize, description: Option<&str>) {
-        const KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
-        let text = Arc::clone(self.text);
-        for number in description_lines(&text, start, description) {
-            let line = text.lines_from(number).next().unwrap_or_default();
-            let word = line.split_whitespace().next().unwrap_or_default();
-            let keyword = KEYWORDS.iter().find(|keyword| {
-                // Many ordinary short words are one edit away from a keyword, as "Any" is from "And".
-                let is_misspelled =
-                    word.len() >= 4 && strsim::damerau_levenshtein(keyword, word) == 1;
-                let is_shouted =
-                    keyword.eq_ignore_ascii_case(word) && word.chars().all(char::is_uppercase);
-                let has_colon = word
-                    .split_once(':')
-                    .is_some_and(|(prefix, _)| keyword.eq_ignore_ascii_case(prefix));
-                is_misspelled || is_shouted || has_colon
-            });
-            if let Some(keyword) = keyword {
-                self.add(
-                    number,
-                    ProblemKind::MisspelledKeyword {
-                        keyword: (*keyword).to_owned(),
-                    },
-                );
+    /// Checks that each doc string has nothing but a media type on its first line. Other text there
+    /// would not be part of its content.
+    fn check_doc_string(&mut self, step: &gherkin::Step) {
+        let first = self.text.line(step.span.start) + 1;
+        let mut lines = (first..).zip(self.text.lines_from(first).map(str::trim));
+        let opening = lines.find_map(|(number, line)| {
+            let fence = FENCES.into_iter().find(|fence| line.starts_with(fence))?;
+            Some((number, line[fence.len()..].trim()))
+        });
+        let is_type = |c: char| c.is_ascii_alphanumeric() || "/+.-_;= ".contains(c);
+        if let Some((number, rest)) = opening
+            && !(rest.chars().all(is_type) && (rest.contains('/') || !rest.contains(' ')))
+        {
+            self.add(number, ProblemKind::TextAfterFence);
+        }
+    }
+
+    fn check_steps(&mut self, steps: &[gherkin::Step]) {
+        for step in steps {
+            if let Some(table) = &step.table {
+                self.check_table(table);
+            }
+            if step.docstring.is_some() {
+                self.check_doc_string(step);
             }
         }
     }
@@ -376,6 +371,19 @@ mod tests {
             found(text),
             [(5, "no step uses the column `left`".to_owned())]
         );
+    }
+
+    #[test]
+    fn reports_text_that_nothing_would_read() {
+        for (rest, line) in [
+            ("Given it\n\"\"\"{}\"\"\"\n", 4),
+            ("Given it\n```the first line\nthe second\n```\n", 4),
+            ("Given <a>\nExamples:\n| a | a |\n| 1 | 2 |\n", 5),
+            ("# a fault\u{2028}Given a kill\nWhen it runs\n", 3),
+        ] {
+            let found = found(&format!("Feature: F\nScenario: S\n{rest}"));
+            assert_eq!(Vec::from_iter(found.iter().map(|it| it.0)), [line]);
+        }
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! Parses a feature file and expands its backgrounds and outlines into scenarios.
 
 pub(crate) mod chunk;
+pub(crate) mod description;
 pub(crate) mod heading;
 pub(crate) mod lint;
 pub(crate) mod problem;
 pub(crate) mod selection;
+mod spacing;
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -21,13 +23,23 @@ use crate::scenario::{DocString, Feature, FeatureText, LineRanges, Scenario, Ste
 /// # Errors
 /// Returns every problem found in the file.
 pub fn read(text: &Arc<FeatureText>) -> Result<Feature, Vec<Problem>> {
-    let parsed = chunk::parse(&text.text).map_err(|_| lint::locate_syntax_error(text))?;
-    let problems = lint::problems(text, &parsed);
+    let plain = spacing::normalize(text);
+    // The user must see the line as it is written.
+    let as_written = |problems: Vec<Problem>| {
+        let relocate =
+            |problem: Problem| Problem::at_line(text, plain.line(problem.span.start), problem.kind);
+        Vec::from_iter(problems.into_iter().map(relocate))
+    };
+    let parsed =
+        chunk::parse(&plain.text).map_err(|_| as_written(lint::locate_syntax_error(&plain)))?;
+    let mut problems = as_written(lint::problems(&plain, &parsed));
+    problems.extend(lint::separated_steps(text));
     if !problems.is_empty() {
         return Err(problems);
     }
     let expander = Expander {
         text,
+        plain: &plain,
         feature: &parsed,
     };
     let mut scenarios = Vec::new();
@@ -61,6 +73,8 @@ fn disambiguate_names(scenarios: &mut [Scenario]) {
 
 struct Expander<'a> {
     text: &'a Arc<FeatureText>,
+    /// The text that was parsed. Its lines start at the same offsets.
+    plain: &'a FeatureText,
     feature: &'a gherkin::Feature,
 }
 
@@ -111,7 +125,7 @@ impl Expander<'_> {
             let Some((header, rows)) = table.rows.split_first() else {
                 continue;
             };
-            let lines = lint::row_lines(self.text, table.span.start, table.rows.len());
+            let lines = lint::row_lines(self.plain, table.span.start, table.rows.len());
             let mut tags = tags.clone();
             tags.add(&examples.tags);
             let block =
@@ -147,11 +161,10 @@ impl Expander<'_> {
             .chain(rule.and_then(|rule| rule.background.as_ref()))
             .map(|background| (background.span, &background.description))
             .chain(rule.map(|rule| (rule.span, &rule.description)))
-            .chain(own);
+            .chain(own)
+            .chain((scenario.examples.iter()).map(|block| (block.span, &block.description)));
         sections
-            .flat_map(|(span, text)| {
-                lint::description_lines(self.text, span.start, text.as_deref())
-            })
+            .flat_map(|(span, text)| description::lines(self.plain, span.start, text.as_deref()))
             .collect()
     }
 
@@ -197,7 +210,7 @@ impl Expander<'_> {
                 .iter()
                 .map(|cells| cells.iter().map(|cell| row.fill(cell)).collect())
                 .collect(),
-            lines: lint::row_lines(self.text, table.span.start, table.rows.len()),
+            lines: lint::row_lines(self.plain, table.span.start, table.rows.len()),
         });
         let doc_string = step
             .docstring
@@ -207,8 +220,10 @@ impl Expander<'_> {
                 content: row.fill(&doc_string.content),
                 ..doc_string
             });
-        let filled = row.fill(&step.value);
-        let source = &self.text.text[step.span.start..self.clamped_end(step.span)];
+        let start = self.text.span(self.text.line(step.span.start)).start;
+        let source = self.text.text[start..self.clamped_end(step.span)].trim_end();
+        let value = spacing::after_keyword(source, &step.keyword);
+        let filled = row.fill(&spacing::with_plain_spaces(value));
         StepText {
             keyword: step.keyword.trim().to_owned(),
             kind: match step.ty {
@@ -216,13 +231,13 @@ impl Expander<'_> {
                 StepType::When => StepKind::When,
                 StepType::Then => StepKind::Then,
             },
-            verbatim: filled == step.value,
+            verbatim: filled == value,
             text: filled,
             table,
             doc_string,
             line: self.text.line(step.span.start),
-            text_start: step.span.start + source.find(step.value.as_str()).unwrap_or(0),
-            span: step.span.start..step.span.start + source.trim_end().len(),
+            text_start: start + source.len() - value.len(),
+            span: start..start + source.len(),
         }
     }
 
@@ -237,13 +252,13 @@ impl Expander<'_> {
     fn lines(&self, span: gherkin::Span) -> Range<usize> {
         let mut first = self.text.line(span.start);
         let is_tag_or_comment = |line: usize| {
-            let source = self.text.lines_from(line).next().unwrap_or_default();
+            let source = self.plain.lines_from(line).next().unwrap_or_default();
             source.trim_start().starts_with(['@', '#'])
         };
         while first > 1 && is_tag_or_comment(first - 1) {
             first -= 1;
         }
-        let content = self.text.text[..self.clamped_end(span)].trim_end().len();
+        let content = self.plain.text[..self.clamped_end(span)].trim_end().len();
         first..self.text.line(content) + 1
     }
 }

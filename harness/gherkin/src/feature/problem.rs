@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use miette::{Diagnostic, LabeledSpan, SourceCode};
 
+use super::description;
 use crate::StepKind;
 use crate::library::parameter::ValueError;
 use crate::scenario::FeatureText;
@@ -39,8 +40,11 @@ impl Problem {
             }
             ProblemKind::IgnoredStep { step } => Vec::from_iter(step.clone()),
             ProblemKind::MisspelledKeyword { keyword } => {
-                let rest = written.split_once([' ', ':']).unwrap_or_default().1;
-                vec![format!("{keyword} {}", rest.trim_start())]
+                let rest = description::strip_keyword(written, keyword)
+                    .filter(|_| !description::starts_with_typo(written, keyword))
+                    .or_else(|| Some(written.split_once(char::is_whitespace)?.1));
+                let rest = description::trim_marks(rest.unwrap_or_default());
+                vec![format!("{keyword} {rest}")]
             }
             _ => Vec::new(),
         }
@@ -83,6 +87,15 @@ pub enum ProblemKind {
     },
     #[error("no step uses the column `{name}`")]
     UnusedColumn { name: String },
+    #[error("the `Examples` table has two columns `{name}`")]
+    RepeatedColumn { name: String },
+    #[error("the text after the opening delimiter of this doc string would be ignored")]
+    TextAfterFence,
+    #[error("this line contains a Unicode line separator, which does not end a line in Gherkin")]
+    LineSeparator,
+    /// A heading that the parser treats as description text, because it cannot stand there.
+    #[error("this heading is part of the description above it, and would be ignored")]
+    IgnoredHeading,
     /// A line of a description that reads like a step.
     #[error("this line looks like a step, but it is part of a description and would be ignored")]
     IgnoredStep {
@@ -187,6 +200,13 @@ impl ProblemKind {
             Self::UnusedColumn { name } => {
                 format!("use `<{name}>` in a step or in the scenario's name, or remove the column")
             }
+            Self::RepeatedColumn { .. } => "rename or remove one of them".to_owned(),
+            Self::TextAfterFence => "start the content on the next line".to_owned(),
+            Self::LineSeparator => "replace it with an ordinary line break".to_owned(),
+            Self::IgnoredHeading => {
+                "remove any empty section above it, and put a `Background:` before the scenarios"
+                    .to_owned()
+            }
             Self::IgnoredStep { step: Some(step) } => format!("did you mean `{step}`?"),
             Self::IgnoredStep { step: None } => {
                 "move it into a `Scenario:` or a `Background:`, or start the line with `#`"
@@ -264,9 +284,14 @@ impl ProblemKind {
             | Self::MisspelledKeyword { .. }
             | Self::MisspelledHeading { .. }
             | Self::IgnoredStep { .. }
+            | Self::IgnoredHeading
+            | Self::TextAfterFence
+            | Self::LineSeparator
             | Self::NoFeature => "this line",
             Self::UnsupportedLanguage | Self::Check { .. } => "here",
-            Self::UnevenRow { .. } | Self::UnusedColumn { .. } => "this row",
+            Self::UnevenRow { .. } | Self::UnusedColumn { .. } | Self::RepeatedColumn { .. } => {
+                "this row"
+            }
             Self::NoRows => "these examples",
             Self::NoExamples | Self::NoSteps => "this scenario",
             Self::NoColumn { .. } => "this placeholder",

@@ -280,7 +280,7 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
     })?;
     let is_feature = |path: &Path| {
         path.extension()
-            .is_some_and(|extension| extension == "feature")
+            .is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
     };
     if !metadata.is_dir() {
         return if is_feature(path) {

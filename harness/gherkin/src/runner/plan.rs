@@ -12,6 +12,7 @@ use rehearsal_core::ids::MessageName;
 use super::event::ScenarioId;
 use super::outcome::ScenarioOutcome;
 use super::world::ScenarioInfo;
+use crate::feature::description;
 use crate::library::definition::Handler;
 use crate::library::lookup::Lookup;
 use crate::{
@@ -217,10 +218,9 @@ fn messages_of<W>(earlier: &[PlannedStep<W>]) -> Result<Vec<MessageName>, StepEr
 fn ignored_steps<W>(scenario: &Scenario, library: &CompiledLibrary<W>) -> Vec<Problem> {
     let problems = scenario.description.iter().filter_map(|line| {
         let written = &scenario.text.text[scenario.text.span(*line)];
-        let (first, rest) = written.split_once(' ')?;
-        let is_keyword = ["given", "when", "then", "and", "but"].contains(&&*first.to_lowercase());
-        let text = if is_keyword { rest } else { written };
-        let kind = library.steps()[library.find_any(text)?].kind;
+        let mut texts = description::possible_steps(written, scenario).into_iter();
+        let (index, text) = texts.find_map(|text| Some((library.find_any(&text)?, text)))?;
+        let kind = library.steps()[index].kind;
         let step = (*line > scenario.line_ranges.scenario.start).then(|| format!("{kind} {text}"));
         Some(Problem::at_line(
             &scenario.text,
