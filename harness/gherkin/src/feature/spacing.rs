@@ -16,12 +16,19 @@ pub(super) fn normalize(text: &FeatureText) -> Arc<FeatureText> {
         let content = line.trim_end_matches(['\r', '\n']);
         let end = plain.len() + content.len();
         let unindented = content.trim_start_matches(is_blank);
-        // The parser allows no indentation before the heading of the feature and its tags.
-        if has_begun || unindented.starts_with('#') {
-            plain += &" ".repeat(content.len() - unindented.len());
-        }
-        has_begun |= unindented.starts_with(|c| c != '#' && c != '@');
-        push_words(&mut plain, unindented.trim_end_matches(is_blank));
+        let trimmed = unindented.trim_end_matches(is_blank);
+        let indent = if trimmed.starts_with('#') {
+            // A comment can name the language, and spaces at its end would be part of that name.
+            content.len() - trimmed.len()
+        } else if has_begun {
+            content.len() - unindented.len()
+        } else {
+            // The parser allows no indentation before the heading of the feature and its tags.
+            0
+        };
+        has_begun |= trimmed.starts_with(|c| c != '#' && c != '@');
+        plain += &" ".repeat(indent);
+        push_words(&mut plain, trimmed);
         plain += &" ".repeat(end - plain.len());
         plain += &line[content.len()..];
     }
@@ -30,7 +37,6 @@ pub(super) fn normalize(text: &FeatureText) -> Arc<FeatureText> {
 
 /// Appends `line` with single spaces wherever a keyword can be.
 fn push_words(plain: &mut String, line: &str) {
-    // A comment can name the language, and the parser would read spaces at its end as part of that.
     if line.starts_with(['|', '#']) {
         return plain.push_str(line);
     }
