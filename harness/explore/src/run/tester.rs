@@ -28,6 +28,7 @@ use crate::run::trial::{self, Inspection, Suspicion, Trial, Tried};
 use crate::system::clock::now;
 use crate::system::deployment::Context;
 use crate::system::file_logs::Subject;
+use crate::system::inject::Persistence;
 
 /// How many more tests can start for each core while the CPU is idle. A race waits in real time for about
 /// this multiple of the time in which it computes.
@@ -393,9 +394,9 @@ impl Tester {
                 };
             }
         };
-        // An inspected test keeps its only deployment. A second fault often lies on a path that
-        // recovery does not take, so its absence is normal and not worth another attempt.
-        let may_retry = inspect.is_none() && test.then.is_none();
+        // An inspected test keeps its only deployment.
+        let may_retry = inspect.is_none();
+        let mut persistence = Persistence::default();
         let mut substitute = None;
         let mut forces_follow_up = false;
         for number in 1.. {
@@ -405,6 +406,7 @@ impl Tester {
                 context,
                 judge: judge.with_test(&attempted),
                 forces_follow_up,
+                persistence,
                 suspicions: &self.suspicions,
                 name: format!("{}-{number}", test.id()),
                 inspect: inspect.map(|sender| (sender.clone(), self.interrupt.clone())),
@@ -424,7 +426,7 @@ impl Tester {
             };
             // Another run might not try that address again, and would then hide the refusal.
             let has_refusal = judgment.assessment.has_refusal();
-            let reason = Retry::needed_by(behavior, test, &run, &judgment);
+            let reason = Retry::needed_by(test, &run, &judgment);
             match reason
                 .filter(|reason| may_retry && !has_refusal && reason.is_allowed_after(number))
             {
@@ -450,7 +452,8 @@ impl Tester {
                 Some(Retry::Missed) => {
                     substitute = substitute_for(behavior, test, &judgment).or(substitute);
                 }
-                Some(Retry::Unopposed) => {}
+                Some(Retry::Incomplete) => persistence.shortfalls += 1,
+                Some(Retry::TimedOut) => persistence.shortens_hold = true,
                 Some(Retry::FollowUp) => forces_follow_up = true,
             }
             if request.keep != Keep::All {
@@ -481,6 +484,7 @@ pub(crate) fn run_concurrent(
                 context: &recorder.context,
                 judge: Judge::without_faults(&recorder.behavior, &load),
                 forces_follow_up: false,
+                persistence: Persistence::default(),
                 // Only a test has suspicions.
                 suspicions: &channel().0,
                 name: format!("fault-free-{}-at-once-{}", load.messages, 2 * kind + number),

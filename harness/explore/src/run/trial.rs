@@ -36,7 +36,7 @@ use crate::observe::recorder::Recorder;
 use crate::run::pool::{Ticket, Warm};
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment, Ended, Paused};
-use crate::system::inject::{FaultPhase, prepare};
+use crate::system::inject::{FaultPhase, Persistence, prepare};
 use crate::system::timings::Part;
 
 /// A test that has been silent for this long is only waiting, so another test may start. A
@@ -70,6 +70,7 @@ pub(crate) struct Trial<'a> {
     pub(crate) judge: Judge<'a>,
     /// Whether to submit the follow-up message even if the fault stops its process.
     pub(crate) forces_follow_up: bool,
+    pub(crate) persistence: Persistence,
     pub(crate) suspicions: &'a Sender<Suspicion>,
     /// The name of the rehearsal's directory.
     pub(crate) name: String,
@@ -484,6 +485,8 @@ impl<'a> Trial<'a> {
             ),
             sleeps_when_idle: self.judge.workload.runs[0].has_slept,
             batch_digest: self.judge.batch_digest(),
+            persistence: self.persistence,
+            pause_in_job: self.judge.pause_in_job(),
             rival_lag: Cell::new(None),
         };
         self.set_up(deployment).await?;

@@ -7,7 +7,6 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use rehearsal_core::duration::describe;
 use rehearsal_core::evidence::{Hit, Moment, Reason};
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation};
 use rehearsal_engine::fault::{
@@ -21,6 +20,7 @@ use rehearsal_run::Slot;
 use rehearsal_verdict::FaultKind;
 use rehearsal_verdict::model::point::{BadField, CrashPoint, Phase, Site, TestCase};
 use rehearsal_verdict::model::routine::{MAX_POLL_INTERVAL, Routine};
+use rehearsal_verdict::recording::shortfall::Shortfall;
 use rehearsal_verdict::recording::test::{Injected, Rejection};
 use rehearsal_verdict::timing::activity::{BLOCKED, Others};
 use rehearsal_verdict::timing::finish::{
@@ -48,6 +48,18 @@ const DOWNTIME_SLICE: Duration = Duration::from_secs(2);
 /// By default, Kafka clients commit every five seconds, and send a heartbeat at least that often.
 const KAFKA_PERIOD: Duration = Duration::from_secs(6);
 
+/// In a shortened hold, an actor is finished if it is asleep, and silent for this much longer than any job was.
+const SHORT_HOLD_MARGIN: Duration = Duration::from_millis(100);
+
+/// What the earlier attempts at a test have shown about the way to its fault.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Persistence {
+    /// The number of attempts whose fault fell short. Each doubles the real time that a downtime may take.
+    pub(crate) shortfalls: u32,
+    /// Whether the held process has timed out in a race.
+    pub(crate) shortens_hold: bool,
+}
+
 /// Runs the part of a test that precedes its recovery.
 pub(crate) struct FaultPhase<'a> {
     pub(crate) deployment: &'a Deployment,
@@ -60,6 +72,9 @@ pub(crate) struct FaultPhase<'a> {
     pub(crate) poll_interval: Duration,
     /// See [`rehearsal_verdict::judge::test::Judge::batch_digest`].
     pub(crate) batch_digest: Option<usize>,
+    pub(crate) persistence: Persistence,
+    /// See [`rehearsal_verdict::judge::test::Judge::pause_in_job`].
+    pub(crate) pause_in_job: Duration,
     /// Set if the second message of a race was submitted before the hold: how long after the first.
     pub(crate) rival_lag: Cell<Option<Duration>>,
 }
@@ -239,13 +254,12 @@ impl FaultPhase<'_> {
                 .rehearsal()
                 .cancel_consumers(test.site.dependency())
                 .await;
-            injected.shortfall =
-                (count == 0).then(|| "no process had subscribed to a queue".to_owned());
+            injected.shortfall = (count == 0).then_some(Shortfall::NoSubscriber);
             injected.rejection = self.submit(1, messages).await?;
             return Ok(injected);
         }
         if let (FaultKind::Outage, Site::BeforeWorkload(dependency)) = (test.fault, &test.site) {
-            injected.notes.extend(self.outage(dependency, None).await?);
+            injected.shortfall = self.outage(dependency, None).await?;
             injected.rejection = self.submit(1, messages).await?;
             return Ok(injected);
         }
@@ -346,7 +360,7 @@ impl FaultPhase<'_> {
         test: &TestCase,
         error_hold: Option<FaultId>,
         injected: &mut Injected,
-    ) -> Result<Option<String>, RehearsalError> {
+    ) -> Result<Option<Shortfall>, RehearsalError> {
         let mut parts: Vec<_> = test.parts().zip(injected.faults.clone()).collect();
         // The first hold of a race completes the second one too.
         let second_hold = parts
@@ -357,7 +371,7 @@ impl FaultPhase<'_> {
         let mut shortfall = self
             .submit_delayed_rival(test, injected.faults[0])
             .await?
-            .map(|rejection| rejection.reason);
+            .map(|rejection| Shortfall::RejectedRival(rejection.reason));
         for (part, fault) in parts {
             let hit = self.wait_for_hit(fault).await?;
             if let Some(hold) = error_hold {
@@ -431,12 +445,12 @@ impl FaultPhase<'_> {
     }
 
     /// Lets `dependency` refuse connections for a while. That fails the call which `hold` has stopped.
-    /// Returns a note if the outage was shorter than planned.
+    /// Returns the shortfall if the outage was shorter than planned.
     async fn outage(
         &self,
         dependency: &DependencyName,
         hold: Option<FaultId>,
-    ) -> Result<Option<String>, RehearsalError> {
+    ) -> Result<Option<Shortfall>, RehearsalError> {
         let rehearsal = self.deployment.rehearsal();
         // An orchestrator backs off from a process that keeps exiting, and does not give up on it.
         rehearsal.suspend_restarts(true);
@@ -454,34 +468,31 @@ impl FaultPhase<'_> {
         if let Some(hold) = hold {
             rehearsal.disarm(hold);
         }
-        let note = self.pass_downtime().await;
+        let shortfall = self.pass_downtime().await;
         rehearsal.end_outages(dependency).await;
         rehearsal.suspend_restarts(false);
         self.deployment.disturb();
         self.deployment.wait_for_servers().await?;
-        Ok(note)
+        Ok(shortfall)
     }
 
-    /// Lets [`DOWNTIME`] pass. Returns a note if not all of it could be skipped.
+    /// Lets [`DOWNTIME`] pass. Returns the shortfall if not all of it could be skipped.
     ///
     /// A long wait would take growing steps, because it cannot see a refused connection. A client would then
     /// make too few attempts to reach its limit (`stops-after-outage`).
-    async fn pass_downtime(&self) -> Option<String> {
+    async fn pass_downtime(&self) -> Option<Shortfall> {
         let deployment = self.deployment;
         let limits = &deployment.manifest().limits;
         let began = deployment.now();
         let really_began = now();
         while deployment.now() - began < DOWNTIME {
-            let patience = if deployment.waits_in_real_time() {
-                limits.observe
-            } else {
-                limits.idle
-            };
-            if now() - really_began > patience {
-                let length = describe(deployment.now() - began);
-                return Some(format!(
-                    "the fault lasted only {length}, because time could not be skipped"
-                ));
+            let waited = now() - really_began;
+            let length = deployment.now() - began;
+            if deployment.waits_in_real_time() && waited > limits.observe {
+                return Some(Shortfall::NoClock(length));
+            }
+            if waited > limits.idle * 2u32.pow(self.persistence.shortfalls) {
+                return Some(Shortfall::CutShort(length));
             }
             deployment.pass(DOWNTIME_SLICE).await;
         }
@@ -568,7 +579,7 @@ impl FaultPhase<'_> {
         fault: FaultId,
         hit: &Hit,
         notes: &mut Vec<String>,
-    ) -> Result<Option<String>, RehearsalError> {
+    ) -> Result<Option<Shortfall>, RehearsalError> {
         let rehearsal = self.deployment.rehearsal();
         let result = match part.fault {
             FaultKind::Terminate => {
@@ -595,14 +606,11 @@ impl FaultPhase<'_> {
                 let restarted = rehearsal.restart_dependency(part.site.dependency()).await;
                 restarted.map(|()| None)
             }
-            FaultKind::Outage => {
-                notes.extend(self.outage(part.site.dependency(), Some(fault)).await?);
-                return Ok(None);
-            }
+            FaultKind::Outage => return self.outage(part.site.dependency(), Some(fault)).await,
             FaultKind::LongKill => {
-                notes.extend(self.pass_downtime().await);
+                let shortfall = self.pass_downtime().await;
                 rehearsal.suspend_restarts(false);
-                return Ok(None);
+                return Ok(shortfall);
             }
             FaultKind::Rebalance => self.rebalance(part, hit).await,
             kind if kind.overlaps() => self.overlap(part, hit).await,
@@ -656,11 +664,11 @@ impl FaultPhase<'_> {
         &self,
         test: &TestCase,
         hit: &Hit,
-    ) -> Result<Option<String>, RehearsalError> {
+    ) -> Result<Option<Shortfall>, RehearsalError> {
         let rehearsal = self.deployment.rehearsal();
         self.submit(2, test.messages).await?;
         if !rehearsal.rebalance(&hit.incarnation) {
-            return Ok(Some("the process is not a member of a group".to_owned()));
+            return Ok(Some(Shortfall::NoGroup));
         }
         // One heartbeat tells the held process, and another its peer. A longer hold could end a session.
         if self.skip_to_takeover(hit, hit.at, KAFKA_PERIOD).await {
@@ -771,7 +779,7 @@ impl FaultPhase<'_> {
         fault: FaultId,
         second_hold: Option<FaultId>,
         hit: &Hit,
-    ) -> Result<(Option<String>, bool), RehearsalError> {
+    ) -> Result<(Option<Shortfall>, bool), RehearsalError> {
         let deployment = self.deployment;
         let rehearsal = self.deployment.rehearsal();
         let limits = &deployment.manifest().limits;
@@ -810,7 +818,7 @@ impl FaultPhase<'_> {
             submit @ (Submit::Request(_) | Submit::Sample(_))
                 if submit.role() == Some(&hit.incarnation.role) =>
             {
-                limits.observe
+                self.short_pause().unwrap_or(limits.observe)
             }
             _ => limits.idle,
         };
@@ -825,9 +833,7 @@ impl FaultPhase<'_> {
                     .await?;
             }
             let shortfall = if !is_done(others) && self.is_rival_computing() {
-                Some(
-                    "the other job was still computing at the end of `limits.idle`; increase that limit",
-                )
+                Some(Shortfall::BusyRival)
             } else {
                 self.missing_rival(test, hit).await?
             };
@@ -845,11 +851,13 @@ impl FaultPhase<'_> {
                 rehearsal.disarm(fault);
             }
             rehearsal.set_held(None);
-            Ok((shortfall.map(str::to_owned), is_late))
+            Ok((shortfall, is_late))
         };
         let (rejection, (shortfall, has_timed_out)) = tokio::try_join!(second, release)?;
         Ok((
-            rejection.map(|rejection| rejection.reason).or(shortfall),
+            rejection
+                .map(|rejection| Shortfall::RejectedRival(rejection.reason))
+                .or(shortfall),
             has_timed_out,
         ))
     }
@@ -859,15 +867,21 @@ impl FaultPhase<'_> {
         &self,
         test: &TestCase,
         hit: &Hit,
-    ) -> Result<Option<&'static str>, RehearsalError> {
+    ) -> Result<Option<Shortfall>, RehearsalError> {
         // A process that runs one job at a time has no such race, and neither has one partition.
         let may_be_serial = test.in_one_process
             || self
                 .deployment
                 .rehearsal()
                 .has_ordered_messages(&hit.incarnation);
-        let is_missing = !may_be_serial && !self.has_met_rival(test, hit).await?;
-        Ok(is_missing.then_some("no other job or request ran while the call was held"))
+        if may_be_serial || self.has_met_rival(test, hit).await? {
+            return Ok(None);
+        }
+        Ok(Some(if self.deployment.has_due_job().await? {
+            Shortfall::WaitingRival
+        } else {
+            Shortfall::NoRival
+        }))
     }
 
     /// Returns whether the other actor of a race has run, or has tried to, while `hit` was held.
@@ -901,7 +915,7 @@ impl FaultPhase<'_> {
         is_done: impl Fn(Others) -> bool,
     ) -> Result<Others, RehearsalError> {
         let mut deadline = self.deployment.now() + timeout;
-        let pause = self.pace.job_pause();
+        let pause = self.rival_pause();
         loop {
             // The question costs the database a scan of its lock table.
             let has_lock_wait = self
@@ -928,9 +942,22 @@ impl FaultPhase<'_> {
         }
     }
 
+    /// Returns the silence after which another actor counts as finished.
+    fn rival_pause(&self) -> Duration {
+        self.short_pause().unwrap_or(self.pace.job_pause())
+    }
+
+    /// Returns that silence for a shortened hold. The usual one also covers the wait for a poll, and two of
+    /// those outlast many clients (`asynq-early-enqueue`).
+    fn short_pause(&self) -> Option<Duration> {
+        let pause = SHORT_HOLD_MARGIN + self.pause_in_job.mul_f64(1.5);
+        let pause = pause.min(self.pace.job_pause());
+        self.persistence.shortens_hold.then_some(pause)
+    }
+
     /// Lets a moment pass while `hit` is held.
     async fn tick(&self, hit: &Hit) {
-        let pause = self.pace.job_pause();
+        let pause = self.rival_pause();
         if pause < MIN_SKIPPED_PAUSE {
             return sleep(TICK).await;
         }
@@ -949,7 +976,7 @@ impl FaultPhase<'_> {
 
     /// Skips a little time although `hit` is held. It is less than a job's pause, so that no job can seem finished.
     async fn skip_toward_poll(&self, hit: &Hit) {
-        self.skip_during_hold(hit, self.pace.job_pause() / 2).await;
+        self.skip_during_hold(hit, self.rival_pause() / 2).await;
     }
 
     async fn skip_during_hold(&self, hit: &Hit, length: Duration) {
@@ -990,7 +1017,11 @@ impl FaultPhase<'_> {
     /// held instance's own message.
     ///
     /// Returns the shortfall if another instance should have taken over, but none did.
-    async fn overlap(&self, test: &TestCase, hit: &Hit) -> Result<Option<String>, RehearsalError> {
+    async fn overlap(
+        &self,
+        test: &TestCase,
+        hit: &Hit,
+    ) -> Result<Option<Shortfall>, RehearsalError> {
         let rehearsal = self.deployment.rehearsal();
         let held = &hit.incarnation;
         let limits = &rehearsal.manifest().limits;
@@ -1062,10 +1093,8 @@ impl FaultPhase<'_> {
             rehearsal.signal_one(held.clone(), Signal::SIGCONT).await?;
         }
         Ok(match has_taken_over {
-            false if has_lease => Some(format!("no other instance took over within {timeout:?}")),
-            false if test.fault == FaultKind::Redelivered => {
-                Some("the harness could not end the lease at that moment".to_owned())
-            }
+            false if has_lease => Some(Shortfall::NoTakeover(timeout)),
+            false if test.fault == FaultKind::Redelivered => Some(Shortfall::NoLease),
             _ => None,
         })
     }

@@ -11,6 +11,7 @@ use crate::model::flow::FlowCall;
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, MarkReason, ReasonId};
 use crate::model::point::TestCase;
+use crate::recording::shortfall::Shortfall;
 use crate::recording::test::{Abort, AbortCause, Check, Rejection};
 use crate::timing::finish::Unfinished;
 
@@ -28,7 +29,7 @@ pub(crate) struct Observation<'a> {
     /// Whether every fault was triggered.
     pub(crate) is_reached: bool,
     /// The reason why a fault that was triggered could not have its full effect.
-    pub(crate) shortfall: Option<&'a str>,
+    pub(crate) shortfall: Option<&'a Shortfall>,
 }
 
 /// Everything that is wrong with one rehearsal.
@@ -132,7 +133,11 @@ impl Assessment {
                 "the crash point was not reached",
             );
         } else if let Some(shortfall) = observed.shortfall {
-            self.add(Mark::Unreached, ReasonId::FaultIncomplete, shortfall);
+            self.add(
+                Mark::Unreached,
+                ReasonId::FaultIncomplete,
+                shortfall.to_string(),
+            );
         }
         follow_up
     }
@@ -573,7 +578,7 @@ mod tests {
                 (mark, vec![ReasonId::NotReached])
             );
             let partial = Observation {
-                shortfall: Some(""),
+                shortfall: Some(&Shortfall::NoRival),
                 ..seen(&comparison)
             };
             assert_eq!(

@@ -7,6 +7,7 @@ pub mod classify;
 pub mod confirm;
 pub mod damage;
 pub(crate) mod doomed;
+mod miss;
 pub mod outcome;
 pub mod retry;
 pub(crate) mod retry_traces;

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use rehearsal_core::text::plural;
+
 use crate::behavior::Behavior;
 use crate::judge::confirm::weigh;
-use crate::judge::retry::{must_be_reached, substitution_note};
+use crate::judge::miss::Miss;
+use crate::judge::retry::substitution_note;
 use crate::judge::test::{Judge, Judgment, Need, available};
 use crate::model::error::JudgeError;
 use crate::model::fault_kind::FaultKind;
@@ -69,19 +72,16 @@ pub fn of_judgment(
     attempt: &Attempt,
     result: Judgment,
 ) -> Outcome {
-    let mark = result.assessment.mark();
+    let (mark, reasons) = conclude(&result, attempt.number);
     let has_passed = mark == Mark::Survived;
-    let is_missed = mark == Mark::Unreached
-        && !result.is_reached
-        && must_be_reached(test, behavior.scope().routine);
     let mut notes = result.notes;
     let substitute = attempt.substitute.as_ref();
     notes.extend(substitute.and_then(|point| substitution_note(test, point)));
     let failed_run = attempt.run.as_ref().ok().filter(|_| !has_passed);
     Outcome {
         test: test.clone(),
-        mark: if is_missed { Mark::Inconclusive } else { mark },
-        reasons: result.assessment.reasons().to_vec(),
+        mark,
+        reasons,
         is_untouched: result.comparison.is_untouched,
         differences: result.comparison.differences,
         second_chance: result.second_chance,
@@ -101,6 +101,28 @@ pub fn of_judgment(
         } else {
             Vec::new()
         },
+    }
+}
+
+/// Returns the mark and the reasons of the last of `attempts`. A test that did not happen is inconclusive,
+/// unless it cannot happen.
+fn conclude(result: &Judgment, attempts: u32) -> (Mark, Vec<MarkReason>) {
+    let mark = result.assessment.mark();
+    let mut reasons = result.assessment.reasons().to_vec();
+    let missed = reasons
+        .iter_mut()
+        .rfind(|reason| matches!(reason.id, ReasonId::NotReached | ReasonId::FaultIncomplete));
+    match (mark, result.miss.zip(missed)) {
+        (Mark::Unreached, Some((Miss::Impossible(evidence), reason))) => {
+            evidence.clone_into(&mut reason.text);
+            (Mark::Unreached, reasons)
+        }
+        (Mark::Unreached | Mark::Inconclusive, Some((Miss::Chance(remedy), reason))) => {
+            let attempts = plural(attempts as usize, "attempt");
+            reason.text = format!("{} ({attempts}); {remedy}", reason.text);
+            (Mark::Inconclusive, reasons)
+        }
+        _ => (mark, reasons),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Judges one test from what its deployment has shown.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use crate::compare::{Comparison, Difference, DifferenceKind, REPLIES, State};
 use crate::judge::classify::{Assessment, Observation};
 use crate::judge::confirm::Shortcut;
 use crate::judge::doomed::{Doomed, Writes, distinctive_digest, excuse_missing_terminal_state};
+use crate::judge::miss::{self, Miss};
 use crate::judge::retry_traces::RetryTraces;
 use crate::judge::second_chance::{self, Schedule};
 use crate::judge::standing::{Allowances, Standing};
@@ -65,6 +66,7 @@ pub struct Judgment {
     pub(crate) history: PathBuf,
     /// Whether every fault was triggered.
     pub(crate) is_reached: bool,
+    pub(crate) miss: Option<Miss>,
     pub(crate) follow_up: Option<FollowUp>,
     pub(crate) second_chance: Option<SecondChance>,
     /// The time from the first fault to the end of the work.
@@ -282,6 +284,17 @@ impl<'a> Judge<'a> {
         result.second_chance =
             self.judge_second_run(observed, &standings.recovered, &mut comparison)?;
         self.assess(observed, &standings, comparison, result);
+        result.miss = self.test.and_then(|test| {
+            let run = miss::Run {
+                manifest: self.manifest(),
+                flow: self.flow,
+                test,
+                hits: &observed.hits,
+                injected: &observed.injected,
+                calls,
+            };
+            run.miss()
+        });
         if self.has_not_resumed(observed, calls) {
             let text = "after the outage, the work of a new message never began";
             result
@@ -674,6 +687,25 @@ impl<'a> Judge<'a> {
         warm::unfit(self.manifest(), hits, calls)
     }
 
+    /// Returns the longest silence of a process between two calls of one job or request, without faults.
+    pub fn pause_in_job(&self) -> Duration {
+        let run = &self.workload.runs[0];
+        let mut longest = Duration::ZERO;
+        for calls in [&run.calls, &run.next_calls] {
+            let mut latest = HashMap::new();
+            for answered in calls
+                .iter()
+                .filter(|call| self.workload.routine().is_work(call))
+            {
+                let earlier = latest.insert(&answered.call.incarnation, answered.answered);
+                if let Some(earlier) = earlier.filter(|_| answered.received == 0) {
+                    longest = longest.max(answered.call.began - earlier);
+                }
+            }
+        }
+        longest
+    }
+
     /// Returns whether a retry may be due. Only a failed call or a dead process leads to one.
     fn may_cause_retry(&self) -> bool {
         self.test.is_some() && !self.only_holds_calls()
@@ -766,7 +798,7 @@ impl<'a> Judge<'a> {
             rejection: observed.injected.rejection.as_ref(),
             uncertain_submission: observed.uncertain_submission.as_deref(),
             is_reached: result.is_reached,
-            shortfall: observed.injected.shortfall.as_deref(),
+            shortfall: observed.injected.shortfall.as_ref(),
         };
         let manifest = self.manifest();
         result.follow_up = result
@@ -788,8 +820,7 @@ impl<'a> Judge<'a> {
             mark => mark.is_failure().then_some(Mark::Inconclusive),
         };
         if let Some(mark) = doubtful.filter(|_| observed.injected.has_timed_out) {
-            let text = "the process timed out while its call was held; lower `--jobs`, or increase \
-                the timeout of its client";
+            let text = "the process timed out while its call was held";
             result.assessment.add(mark, ReasonId::FaultIncomplete, text);
         }
         if let Some(waited) = observed.injected.endless_wait.map(describe) {

@@ -12,10 +12,9 @@ use serde::{Deserialize, Serialize};
 pub enum Mark {
     /// The durable state matches the fault-free runs, or differs only as the manifest allows.
     Survived,
-    /// The test passed without its fault, because the crash point was not reached or the fault was
-    /// impossible there.
+    /// The fault cannot have its effect at this crash point, so the test leaves the plan.
     Unreached,
-    /// The fault was not confirmed, or the system was still waiting for a timer.
+    /// The fault did not take effect in any attempt, or the system was still waiting for a timer.
     Inconclusive,
     /// The harness or its environment failed, or the harness could not tell what happened.
     Error,

@@ -484,6 +484,12 @@ fn idle_points(scope: Scope<'_>) -> Vec<CrashPoint> {
             }
         }
     }
+    // A poll without a timeout never gets its empty reply.
+    points.retain(|point| {
+        point.phase != Phase::Idle
+            || point.reply != Some(ReplyKind::Empty)
+            || !routine.is_endless_poll(&point.process, &point.call)
+    });
     points.retain(|point| {
         scope.request.thorough
             || point.reply == Some(ReplyKind::Data)

@@ -4,6 +4,7 @@
 //! outcomes, so a change to any rule shows when it is judged again.
 
 pub mod control;
+pub mod shortfall;
 pub mod test;
 
 use std::collections::BTreeSet;

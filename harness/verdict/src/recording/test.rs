@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::compare::State;
 use crate::model::outcome::{MarkReason, ReasonId};
 use crate::model::point::{CrashPoint, TestCase};
+use crate::recording::shortfall::Shortfall;
 use crate::timing::finish::{Unfinished, WaitEnd};
 use crate::timing::horizon::Age;
 
@@ -159,7 +160,8 @@ pub struct Injected {
     pub faults: Vec<FaultId>,
     pub rejection: Option<Rejection>,
     /// The reason why the fault could not have its full effect.
-    pub shortfall: Option<String>,
+    #[serde(deserialize_with = "Shortfall::read")]
+    pub shortfall: Option<Shortfall>,
     /// Facts about the faults that limit what a pass means.
     pub notes: Vec<String>,
     /// How long a process has waited for a call that is never answered, if it did not give up.
