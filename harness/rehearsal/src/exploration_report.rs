@@ -10,9 +10,9 @@ use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
     Cell, Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
 };
+use rehearsal_run::Exit;
 use rehearsal_run::finding::Fact;
-use rehearsal_run::{Exit, Shard};
-use rehearsal_verdict::{ReasonId, Summary, TestKey};
+use rehearsal_verdict::{ReasonId, Summary};
 
 /// The ID of the evidence that `--check` adds if the exploration sees less than before.
 const UNCHECKED: &str = "no-longer-checked";
@@ -25,14 +25,14 @@ pub fn is_derived(evidence: &Evidence) -> bool {
     matches!(evidence.finding.as_deref(), Some(UNCHECKED | INCOMPLETE))
 }
 
-/// Returns the tests of `shard` as the results of `run`. `evidence` has the problems that belong to
+/// Returns the tests of `summary` as the results of `run`. `evidence` has the problems that belong to
 /// no test. Without a `summary`, the exploration ended before its tests were planned.
 ///
 /// The exit code and all reports take their verdict from the returned results.
 pub fn to_results(
     run: &RunInfo,
     manifest: &Path,
-    summary: Option<(&Summary<'_>, Option<Shard>)>,
+    summary: Option<&Summary<'_>>,
     evidence: Vec<Evidence>,
     duration: Duration,
 ) -> RecordedResults {
@@ -48,7 +48,7 @@ pub fn to_results(
         findings: Vec::new(),
         jobs: Vec::new(),
     };
-    let Some((summary, shard)) = summary else {
+    let Some(summary) = summary else {
         return RecordedResults::new(run.clone(), result, Vec::new());
     };
     // Decide the verdict. `gate` is the result of `--check`. A line about something that the
@@ -61,7 +61,7 @@ pub fn to_results(
         result.evidence.push(evidence.with_finding(UNCHECKED));
     }
     result.exit = result.exit.max(summary.verdict());
-    if let Some(shortfall) = summary.shortfall(shard)
+    if let Some(shortfall) = summary.shortfall()
         && result.exit == Exit::Passed
     {
         result
@@ -80,17 +80,9 @@ pub fn to_results(
     result.coverage = Some(lines.chain(facts).collect());
     // Add a scenario for each planned test, and for each pair of faults that was tested. `rerun`
     // has one command per scenario, so its length is the index of the next scenario.
-    let outcomes = || summary.outcomes.iter();
-    let by_key: HashMap<TestKey, usize> = outcomes()
-        .enumerate()
-        .map(|(index, outcome)| (outcome.test.key(), index))
-        .collect();
-    let pairs = outcomes()
-        .map(|outcome| &outcome.test)
-        .filter(|test| test.then.is_some());
     let mut rerun = Vec::new();
     let mut indexes = HashMap::new();
-    for test in summary.plan.for_shard(shard).into_iter().chain(pairs) {
+    for (test, outcome) in summary.tests() {
         let info = ScenarioInfo {
             id: ScenarioId(rerun.len()),
             path: manifest.display().to_string(),
@@ -106,7 +98,6 @@ pub fn to_results(
                 fault: test.fault.to_string(),
             }),
         };
-        let outcome = by_key.get(&test.key()).copied();
         let outcome = outcome.map_or_else(ScenarioOutcome::skipped, |index| {
             to_scenario_outcome(index, summary)
         });

@@ -25,7 +25,7 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::is_sample;
 use rehearsal_run::finding::{FindingReport, Severity};
 use rehearsal_run::shards::{Command, ShardFile};
-use rehearsal_run::{Exit, Shard, command_line};
+use rehearsal_run::{Exit, command_line};
 use rehearsal_verdict::gate::{AcceptedFindings, GateResult, GatedRun, Status};
 use rehearsal_verdict::{Effort, Mark, Outcome, Request, Rerun, Section, Summary, TestCase};
 
@@ -156,7 +156,7 @@ pub(super) fn explore(
         denies_warnings: deny.denies_warnings(),
         ..GatedRun::new(&exploration.plan, &exploration.outcomes, &request)
     };
-    let summary = summarize(&gate, &run, rerun);
+    let summary = summarize(&gate, &run, rerun).with_shard(request.shard);
     print_results(&summary, &exploration, &request, arguments, console)?;
     let interruption = exploration.interrupted.then(|| {
         let command = resume_command(arguments, &request);
@@ -167,7 +167,6 @@ pub(super) fn explore(
     let conclusion = Conclusion {
         summary,
         run,
-        shard: request.shard,
         accept_command: accept_command(&scope, system, &arguments.gate),
         evidence: Vec::from_iter(interruption),
         duration: started.elapsed(),
@@ -339,8 +338,8 @@ fn print_results(
         .map_err(CommandError::harness_error)?;
     print_findings(summary, sql, console);
     let mut text = summary.ending(&exploration.effort, sql);
-    let planned = exploration.plan.for_shard(request.shard).len();
-    let untested = planned.saturating_sub(exploration.outcomes.len());
+    let planned = summary.tests().len();
+    let untested = summary.not_run();
     if untested > 0 && request.until.is_some() && !exploration.interrupted {
         let command = resume_command(arguments, request);
         let _ = writeln!(
@@ -412,7 +411,6 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
 struct Conclusion<'a> {
     summary: Summary<'a>,
     run: GatedRun<'a>,
-    shard: Option<Shard>,
     /// The command that accepts the current findings.
     accept_command: String,
     /// The problems that belong to no test.
@@ -433,13 +431,13 @@ impl Conclusion<'_> {
     ) -> Result<Exit, CommandError> {
         // A test with a harness error may have been the only one to show a finding.
         let is_complete = self.evidence.is_empty()
-            && self.summary.shortfall(self.shard).is_none()
+            && self.summary.shortfall().is_none()
             && self
                 .run
                 .outcomes
                 .iter()
                 .all(|outcome| outcome.mark != Mark::Error);
-        let tests = Some((&self.summary, self.shard));
+        let tests = Some(&self.summary);
         let results = to_results(info, manifest, tests, self.evidence, self.duration);
         let exit = results.result.exit;
         let written = options.map_or(Exit::Passed, |options| {
@@ -579,7 +577,6 @@ pub(super) fn merge(
     let conclusion = Conclusion {
         summary,
         run,
-        shard: None,
         accept_command: accept_command(&scope, system, gate),
         evidence: problems,
         duration,

@@ -246,8 +246,13 @@ impl Exploration {
         }
         // Write the reports. Their results also decide the exit code.
         let manifest = &suite.manifest().path;
-        let tests = summary.as_ref().map(|summary| (summary, None));
-        let results = to_results(&run, manifest, tests, evidence, started.elapsed());
+        let results = to_results(
+            &run,
+            manifest,
+            summary.as_ref(),
+            evidence,
+            started.elapsed(),
+        );
         let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
         let mut reports = test_target::report_options(target, rerun).into_reports(&run);
         results.replay(&mut reports);

@@ -396,8 +396,9 @@ fn check_findings(explorer: &Explorer, is_meant: impl Fn(&DamageKey) -> bool) ->
         .outcomes
         .iter()
         .all(|outcome| outcome.mark == Mark::Unreached);
-    let doubt = with_mark(Mark::Inconclusive)
-        .or_else(|| is_empty.then(|| "no test reached its crash point".to_owned()));
+    let doubt = with_mark(Mark::Inconclusive).or_else(|| {
+        is_empty.then(|| "none of the selected faults can happen in this system".to_owned())
+    });
     doubt.map_or(Ok(()), |reason| Err(StepError::inconclusive(reason)))
 }
 

@@ -33,7 +33,7 @@ impl Mark {
     pub fn label(self) -> &'static str {
         match self {
             Self::Survived => "survived",
-            Self::Unreached => "not reached",
+            Self::Unreached => "impossible",
             Self::Inconclusive => "inconclusive",
             Self::Error => "error",
             Self::Lost => "lost",

@@ -1,6 +1,6 @@
 //! Decides the verdict of an exploration, and formats its results.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -47,6 +47,7 @@ pub struct Summary<'a> {
     /// The result of `--check`.
     gate: Option<GateResult>,
     denies_warnings: bool,
+    shard: Option<Shard>,
 }
 
 /// The time that an exploration took.
@@ -125,7 +126,39 @@ impl<'a> Summary<'a> {
             findings: findings(plan, outcomes),
             gate: None,
             denies_warnings: false,
+            shard: None,
         }
+    }
+
+    /// Limits the results to the tests of `shard`.
+    #[must_use]
+    pub fn with_shard(self, shard: Option<Shard>) -> Self {
+        Self { shard, ..self }
+    }
+
+    /// Returns the tests that every report counts, each with the index of its outcome if it has run. Those are
+    /// the planned tests, and the pairs of faults that were tested. A test that cannot happen is not among them.
+    pub fn tests(&self) -> Vec<(&'a TestCase, Option<usize>)> {
+        let outcomes = self.outcomes.iter();
+        let indexes: HashMap<TestKey, usize> = outcomes
+            .clone()
+            .map(|outcome| outcome.test.key())
+            .zip(0..)
+            .collect();
+        let pairs = outcomes
+            .map(|outcome| &outcome.test)
+            .filter(|test| test.then.is_some());
+        let tests = self.plan.for_shard(self.shard).into_iter().chain(pairs);
+        tests
+            .map(|test| (test, indexes.get(&test.key()).copied()))
+            .filter(|(_, index)| index.is_none_or(|at| self.outcomes[at].mark != Mark::Unreached))
+            .collect()
+    }
+
+    /// Counts the [tests](Self::tests) that have not run.
+    pub fn not_run(&self) -> usize {
+        let tests = self.tests().into_iter();
+        tests.filter(|(_, outcome)| outcome.is_none()).count()
     }
 
     /// Sets whether warnings fail the run too.
@@ -162,18 +195,17 @@ impl<'a> Summary<'a> {
     }
 
     /// Like [`Self::verdict`], but a run with a [shortfall](Self::shortfall) does not pass.
-    pub fn exit(&self, shard: Option<Shard>) -> Exit {
+    pub fn exit(&self) -> Exit {
         match self.verdict() {
-            Exit::Passed if self.shortfall(shard).is_some() => Exit::Inconclusive,
+            Exit::Passed if self.shortfall().is_some() => Exit::Inconclusive,
             verdict => verdict,
         }
     }
 
     /// Says why the run cannot pass, even if none of its tests has failed.
-    pub fn shortfall(&self, shard: Option<Shard>) -> Option<String> {
-        // Only a sample of the fault pairs is ever tested, so an untested pair does not count.
-        let finished = self.singles().count();
-        let planned = self.plan.for_shard(shard).len();
+    pub fn shortfall(&self) -> Option<String> {
+        let planned = self.tests().len();
+        let finished = planned - self.not_run();
         if finished < planned {
             return Some(format!("only {finished} of {planned} tests ran"));
         }
@@ -186,11 +218,8 @@ impl<'a> Summary<'a> {
         {
             return Some(gap.to_string());
         }
-        let is_empty = shard.is_none()
-            && self
-                .singles()
-                .all(|outcome| outcome.mark == Mark::Unreached);
-        is_empty.then(|| "no test reached its crash point".to_owned())
+        let is_empty = self.shard.is_none() && planned == 0;
+        is_empty.then(|| "none of the selected faults can happen in this system".to_owned())
     }
 
     /// Returns the outcomes of the tests that inject a single fault.
@@ -198,6 +227,17 @@ impl<'a> Summary<'a> {
         self.outcomes
             .iter()
             .filter(|outcome| outcome.test.then.is_none())
+    }
+
+    /// Returns the outcomes of the tests that cannot happen.
+    fn impossible(&self) -> impl Iterator<Item = &Outcome> {
+        let outcomes = self.outcomes.iter();
+        outcomes.filter(|outcome| outcome.mark == Mark::Unreached)
+    }
+
+    fn tested_pairs(&self) -> usize {
+        let tests = self.tests().into_iter();
+        tests.filter(|(test, _)| test.then.is_some()).count()
     }
 
     /// Renders the findings and the [ending](Self::ending).
@@ -260,8 +300,8 @@ impl<'a> Summary<'a> {
                     let cell =
                         tests().find(|test| test.location == *location && test.fault == *fault);
                     match cell.map(|test| marks.get(&test.key())) {
-                        None => "·".to_owned(),
-                        Some(None) => "not tested".to_owned(),
+                        None | Some(Some(Mark::Unreached)) => "·".to_owned(),
+                        Some(None) => "not run".to_owned(),
                         Some(Some(mark)) => format_mark(*mark),
                     }
                 });
@@ -597,7 +637,14 @@ impl<'a> Summary<'a> {
                 rehearsal_core::text::short_list(jobs.keys().map(|job| format!("`{job}`")))
             )
         });
-        let pairs = self.outcomes.len() - self.singles().count();
+        let impossible = self.impossible().count();
+        let impossible = (impossible > 0).then(|| {
+            format!(
+                "not tried: {} that cannot happen",
+                plural(impossible, "test")
+            )
+        });
+        let pairs = self.tested_pairs();
         let pairs = (pairs < self.plan.pairs)
             .then(|| format!("fault pairs: {pairs} of {} tested", self.plan.pairs));
         // A fault that fits no call is the least surprising.
@@ -612,6 +659,7 @@ impl<'a> Summary<'a> {
         jobs.into_iter()
             .chain(gaps)
             .chain(pairs)
+            .chain(impossible)
             .chain(absent)
             .collect()
     }
@@ -625,18 +673,19 @@ impl<'a> Summary<'a> {
             Mark::Duplicated,
             Mark::Stuck,
             Mark::WrongState,
-            Mark::Unreached,
             Mark::Inconclusive,
             Mark::Error,
         ];
-        let counts: Vec<String> = marks
+        let mut counts: Vec<String> = marks
             .into_iter()
             .filter(|mark| *mark == Mark::Survived || count(*mark) > 0)
             .map(|mark| format!("{} {}", count(mark), mark.label()))
             .collect();
-        let pairs = self.outcomes.len() - self.singles().count();
-        let tests = plural(self.plan.tests.len() + pairs, "test");
-        let reused = self.outcomes.iter().filter(|one| one.is_reused).count();
+        let not_run = self.not_run();
+        counts.extend((not_run > 0).then(|| format!("{not_run} not run")));
+        let tests = plural(self.tests().len(), "test");
+        let reused = self.outcomes.iter().filter(|one| one.is_reused);
+        let reused = reused.filter(|one| one.mark != Mark::Unreached).count();
         let reused = (reused > 0).then(|| format!(", {reused} of them reused"));
         format!(
             "{tests}{}: {}",
@@ -649,7 +698,7 @@ impl<'a> Summary<'a> {
     pub fn overview(&self, tested: usize, duration: Duration, sql: SqlDetail) -> String {
         let mut text = self.counts() + "\n";
         if self.plan.pairs > 0 {
-            let pairs = self.outcomes.len() - self.singles().count();
+            let pairs = self.tested_pairs();
             let _ = writeln!(text, "fault pairs: {pairs} of {} tested", self.plan.pairs);
         }
         let _ = writeln!(
@@ -668,12 +717,14 @@ impl<'a> Summary<'a> {
     /// Says how many job types and crash points were tested.
     pub fn coverage(&self) -> String {
         let points = |test: &TestCase| 1 + test.merged.len();
-        let all = self.plan.points();
+        let impossible = self.impossible().map(|outcome| &outcome.test);
+        let impossible: Vec<_> = impossible.filter(|test| test.then.is_none()).collect();
+        let all = self.plan.points() - impossible.iter().copied().map(points).sum::<usize>();
         let conclusive = self.singles();
         let conclusive = conclusive
             .filter(|outcome| outcome.mark == Mark::Survived || outcome.mark.is_failure());
         let covered: usize = conclusive.map(|outcome| points(&outcome.test)).sum();
-        let merged = match self.plan.tests.len() {
+        let merged = match self.plan.tests.len() - impossible.len() {
             tests if tests < all => format!(", merged into {}", plural(tests, "test")),
             _ => String::new(),
         };

@@ -99,9 +99,9 @@ fn report(
     accepted: &mut Option<AcceptedFindings>,
 ) -> String {
     let Analysis { plan, outcomes, .. } = analysis;
-    let shard = recording.request.shard;
     let run = GatedRun::new(plan, outcomes, &recording.request);
-    let summary = Summary::new(plan, outcomes, Rerun::Command(Vec::new()));
+    let summary = Summary::new(plan, outcomes, Rerun::Command(Vec::new()))
+        .with_shard(recording.request.shard);
     assert_nothing_is_hidden(&summary);
     let mut text = String::new();
     for Section { heading, body, .. } in summary.sections(SqlDetail::Short) {
@@ -115,14 +115,10 @@ fn report(
     text += &summary.tables(SqlDetail::Short);
     let overview = summary.overview(0, Duration::ZERO, SqlDetail::Full);
     text += &SqlDetail::Short.format_text(&overview);
-    let _ = writeln!(text, "verdict: {}", summary.exit(shard));
+    let _ = writeln!(text, "verdict: {}", summary.exit());
     if let Some(accepted) = accepted {
         let summary = summary.with_gate(Some(accepted.check(&run)));
-        let _ = writeln!(
-            text,
-            "---- checked against the first: {}",
-            summary.exit(shard)
-        );
+        let _ = writeln!(text, "---- checked against the first: {}", summary.exit());
         for finding in summary.findings() {
             let _ = writeln!(
                 text,

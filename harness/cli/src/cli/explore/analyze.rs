@@ -66,7 +66,7 @@ pub(in crate::cli) fn analyze(
         gate.deny.to_args(),
         arguments.to_args(),
     ];
-    let summary = summarize(&files, &run, Rerun::Command(rerun.concat()));
+    let summary = summarize(&files, &run, Rerun::Command(rerun.concat())).with_shard(request.shard);
     if !analysis.plan.tests.is_empty() {
         print_findings(&summary, sql, console);
         let effort = Effort {
@@ -92,7 +92,6 @@ pub(in crate::cli) fn analyze(
     let conclusion = Conclusion {
         summary,
         run,
-        shard: request.shard,
         accept_command,
         evidence: Vec::from_iter(missing.map(|text| Evidence::new(Exit::Inconclusive, text))),
         duration: started.elapsed(),
