@@ -20,6 +20,8 @@ const LESS_LOAD: &str = "if the machine is busy, lower `--jobs`";
 pub(crate) enum Miss {
     /// No run of this test can have it. The text is the evidence.
     Impossible(&'static str),
+    /// Another run may have it, but a correct one need not. If none does, the text is the evidence.
+    Optional(&'static str),
     /// Another run may have it. The text says how to make that likely.
     Chance(&'static str),
 }
@@ -38,6 +40,11 @@ impl Run<'_> {
     /// Returns `None` if the faults have had their full effect.
     pub(super) fn miss(&self) -> Option<Miss> {
         match self.hits {
+            [None, ..] if self.test.messages > 1 && self.has_fewer_occurrences() => {
+                return Some(Miss::Optional(
+                    "the messages were done in fewer of these calls than in the control runs",
+                ));
+            }
             [None, ..] => return Some(Miss::Chance(LESS_LOAD)),
             // Pairs are a sample of what one recovery has done, and another can take another path.
             [Some(_), None] => {
@@ -83,6 +90,18 @@ impl Run<'_> {
                 Miss::Chance("increase `limits.idle`, or lower `--jobs` if the machine is busy")
             }
             Shortfall::RejectedRival(_) => Miss::Chance(LESS_LOAD),
+        })
+    }
+
+    /// Returns whether the process has made the call, but not as often as the test needs. Timing decides how many
+    /// messages one poll or one batch gets.
+    fn has_fewer_occurrences(&self) -> bool {
+        let point = self.test.site.crash_point().filter(|point| point.nth > 1);
+        point.is_some_and(|point| {
+            self.calls.iter().any(|answered| {
+                answered.call.incarnation.role == point.process
+                    && point.call.covers(&answered.call.normalized)
+            })
         })
     }
 
@@ -136,6 +155,7 @@ mod tests {
 
     use super::*;
     use crate::for_tests::{call, flow, manifest, test};
+    use crate::model::point::Site;
 
     fn miss(flow: &Flow, is_hit: &[bool], injected: &Injected) -> Option<Miss> {
         let held = call("update a", 10);
@@ -162,6 +182,30 @@ mod tests {
         Injected {
             shortfall: Some(shortfall),
             ..Injected::default()
+        }
+    }
+
+    #[test]
+    fn only_a_later_occurrence_among_several_messages_is_optional() {
+        let miss = |messages, nth, made| {
+            let mut test = test(FaultKind::Kill, "update a");
+            test.messages = messages;
+            if let Site::Call(point) = &mut test.site {
+                point.nth = nth;
+            }
+            let run = Run {
+                manifest: &manifest(""),
+                flow: &flow("update a"),
+                test: &test,
+                hits: &[None],
+                injected: &Injected::default(),
+                calls: &[call(made, 10)],
+            };
+            run.miss()
+        };
+        assert!(matches!(miss(3, 3, "update a"), Some(Miss::Optional(_))));
+        for (messages, nth, made) in [(1, 3, "update a"), (3, 1, "update a"), (3, 3, "update b")] {
+            assert!(matches!(miss(messages, nth, made), Some(Miss::Chance(_))));
         }
     }
 

@@ -113,7 +113,10 @@ fn conclude(result: &Judgment, attempts: u32) -> (Mark, Vec<MarkReason>) {
         .iter_mut()
         .rfind(|reason| matches!(reason.id, ReasonId::NotReached | ReasonId::FaultIncomplete));
     match (mark, result.miss.zip(missed)) {
-        (Mark::Unreached, Some((Miss::Impossible(evidence), reason))) => {
+        (
+            Mark::Unreached,
+            Some((Miss::Impossible(evidence) | Miss::Optional(evidence), reason)),
+        ) => {
             evidence.clone_into(&mut reason.text);
             (Mark::Unreached, reasons)
         }

@@ -32,7 +32,7 @@ impl Retry {
     pub fn needed_by(test: &TestCase, run: &TestRun, result: &Judgment) -> Option<Self> {
         let mark = result.assessment.mark();
         let has_no_verdict = matches!(mark, Mark::Unreached | Mark::Inconclusive);
-        if has_no_verdict && matches!(result.miss, Some(Miss::Chance(_))) {
+        if has_no_verdict && matches!(result.miss, Some(Miss::Chance(_) | Miss::Optional(_))) {
             let mut observed = run.observed.iter();
             return Some(if !result.is_reached {
                 Self::Missed

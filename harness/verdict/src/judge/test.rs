@@ -695,7 +695,7 @@ impl<'a> Judge<'a> {
             let mut latest = HashMap::new();
             for answered in calls
                 .iter()
-                .filter(|call| self.workload.routine().is_work(call))
+                .filter(|call| !self.workload.routine().is_idle_reply(call))
             {
                 let earlier = latest.insert(&answered.call.incarnation, answered.answered);
                 if let Some(earlier) = earlier.filter(|_| answered.received == 0) {
