@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
-    Cell, Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
+    Cell, Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome, Warning,
 };
 use rehearsal_run::Exit;
 use rehearsal_run::finding::Fact;
-use rehearsal_verdict::{ReasonId, Summary};
+use rehearsal_verdict::model::mark::UNCONFIRMED;
+use rehearsal_verdict::{Mark, ReasonId, Summary};
 
 /// The ID of the evidence that `--check` adds if the exploration sees less than before.
 const UNCHECKED: &str = "no-longer-checked";
@@ -141,6 +142,17 @@ fn to_scenario_outcome(index: usize, summary: &Summary<'_>) -> ScenarioOutcome {
         duration: outcome.duration,
         ..ScenarioOutcome::skipped()
     };
+    if outcome.mark == Mark::Unconfirmed {
+        converted.warnings.push(Warning {
+            rule: outcome.mark.label().to_owned(),
+            message: format!(
+                "{}: {UNCONFIRMED}\n{}",
+                outcome.test,
+                outcome.problems().join("\n")
+            ),
+            entries: Vec::new(),
+        });
+    }
     if summary.verdict_of(index) != verdict {
         converted.accept();
         let excuse = if summary.is_warning(index) {

@@ -26,7 +26,7 @@ use rehearsal_manifest::sample::is_sample;
 use rehearsal_run::finding::{FindingReport, Severity};
 use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, command_line};
-use rehearsal_verdict::gate::{AcceptedFindings, GateResult, GatedRun, Status};
+use rehearsal_verdict::gate::{AcceptedFindings, GatedRun, Status};
 use rehearsal_verdict::{Effort, Mark, Outcome, Request, Rerun, Section, Summary, TestCase};
 
 use self::progress::ProgressPrinter;
@@ -453,7 +453,7 @@ impl Conclusion<'_> {
         print_verdict(
             &results.result,
             exit,
-            self.summary.gate(),
+            &self.summary,
             &self.accept_command,
             console,
         );
@@ -465,7 +465,7 @@ impl Conclusion<'_> {
 fn print_verdict(
     result: &RunResult,
     exit: Exit,
-    gate: Option<&GateResult>,
+    summary: &Summary<'_>,
     accept_command: &str,
     console: &mut Console,
 ) {
@@ -488,7 +488,7 @@ fn print_verdict(
     let unknown = count(&|finding| finding.verdict == Exit::Inconclusive);
     let mut counts = vec![plural(result.findings.len() - warnings - unknown, "error")];
     counts.extend((unknown > 0).then(|| format!("{unknown} inconclusive")));
-    if let Some(gate) = gate {
+    if let Some(gate) = summary.gate() {
         for (status, line) in gate
             .lines
             .iter()
@@ -517,6 +517,11 @@ fn print_verdict(
         }
     }
     counts.extend((warnings > 0).then(|| plural(warnings, "warning")));
+    let outcomes = summary.outcomes.iter();
+    let once = outcomes.filter(|one| one.mark == Mark::Unconfirmed).count();
+    counts.extend((once > 0).then(|| format!("{} unconfirmed", plural(once, "test"))));
+    let not_run = summary.not_run();
+    counts.extend((not_run > 0).then(|| format!("{} not run", plural(not_run, "test"))));
     console.print(&SqlDetail::Short.format_text(&text));
     let verdict = console.painter().verdict(exit, &exit.to_string());
     console.print_styled(&format!("verdict: {verdict} ({})\n", counts.join(", ")));

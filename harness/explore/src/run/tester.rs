@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use rehearsal_engine::rehearsal::{RehearsalError, Stride};
 use rehearsal_run::{Interrupt, Keep, Scheduler, Slot};
 use rehearsal_verdict::Mark;
-use rehearsal_verdict::judge::confirm::{Confirmations, Shortcut};
+use rehearsal_verdict::judge::confirm::{Confirmations, Shortcut, with_earlier_damage};
 use rehearsal_verdict::judge::outcome;
 use rehearsal_verdict::judge::retry::{Retry, substitute_for};
 use rehearsal_verdict::judge::test::{Judge, Judgment};
@@ -75,6 +75,7 @@ impl Attempted {
                 number: 1,
                 substitute: None,
                 run: Err(reason),
+                damaged: None,
             },
             shortcut,
             was_warm: false,
@@ -327,17 +328,36 @@ impl Tester {
                 .confirm(outcome.clone(), shortcut, rerun, || slot.release()),
         };
         outcome.duration = now() - started;
+        let confirmation = confirmation.into_inner();
+        for series in confirmation.iter().chain([&attempt]) {
+            self.discard_unused(series, &outcome);
+        }
         if outcome.mark.is_failure() {
             self.failing_kinds().insert(test.kind.clone());
         }
         let recorded = RecordedTest {
             test: test.clone(),
             first: attempt,
-            confirmation: confirmation.into_inner(),
+            confirmation,
             duration: outcome.duration,
             is_reused: false,
         };
         Tested { recorded, outcome }
+    }
+
+    /// Removes the files of the runs in `attempt` that `outcome` does not refer to.
+    fn discard_unused(&self, attempt: &Attempt, outcome: &Outcome) {
+        let request = &self.recorder.context.request;
+        let earlier = attempt.damaged.iter().flat_map(|earlier| &earlier.run);
+        for run in earlier.chain(&attempt.run) {
+            let history = request.directory.join(&run.history);
+            if request.keep != Keep::All
+                && outcome.history.as_ref() != Some(&history)
+                && let Some(directory) = history.parent()
+            {
+                let _ = fs::remove_dir_all(directory);
+            }
+        }
     }
 
     /// Returns whether the system has no periodic task that could repair a state. The first call
@@ -397,6 +417,10 @@ impl Tester {
         // An inspected test keeps its only deployment.
         let may_retry = inspect.is_none();
         let mut persistence = Persistence::default();
+        let mut damaged: Option<(Attempt, Outcome)> = None;
+        // A confirmation must not replace the history of the damage that it fails to confirm.
+        let is_confirmation = context.stride != self.recorder.context.stride;
+        let series = if is_confirmation { "-careful" } else { "" };
         let mut substitute = None;
         let mut forces_follow_up = false;
         for number in 1.. {
@@ -408,7 +432,7 @@ impl Tester {
                 forces_follow_up,
                 persistence,
                 suspicions: &self.suspicions,
-                name: format!("{}-{number}", test.id()),
+                name: format!("{}{series}-{number}", test.id()),
                 inspect: inspect.map(|sender| (sender.clone(), self.interrupt.clone())),
                 // Only fresh processes can show that a call is never made.
                 ticket: ticket.filter(|_| number == 1 || forces_follow_up),
@@ -427,28 +451,21 @@ impl Tester {
             // Another run might not try that address again, and would then hide the refusal.
             let has_refusal = judgment.assessment.has_refusal();
             let reason = Retry::needed_by(test, &run, &judgment);
-            match reason
-                .filter(|reason| may_retry && !has_refusal && reason.is_allowed_after(number))
-            {
-                None => {
-                    let shortcut = match judgment.shortcut {
-                        _ if has_refusal => Shortcut::None,
-                        Shortcut::None => least_shortcut,
-                        shortcut => shortcut,
-                    };
-                    let attempt = Attempt {
-                        number,
-                        substitute,
-                        run: Ok(run),
-                    };
-                    let outcome = outcome::of_judgment(behavior, test, &attempt, judgment);
-                    return Attempted {
-                        attempt,
-                        outcome,
-                        shortcut,
-                        was_warm,
-                    };
-                }
+            let reason = reason
+                .filter(|reason| may_retry && !has_refusal && reason.is_allowed_after(number));
+            let shortcut = match judgment.shortcut {
+                _ if has_refusal => Shortcut::None,
+                Shortcut::None => least_shortcut,
+                shortcut => shortcut,
+            };
+            let mut attempt = Attempt {
+                number,
+                substitute: substitute.clone(),
+                run: Ok(run),
+                damaged: None,
+            };
+            match reason {
+                None => {}
                 Some(Retry::Missed) => {
                     substitute = substitute_for(behavior, test, &judgment).or(substitute);
                 }
@@ -456,7 +473,22 @@ impl Tester {
                 Some(Retry::TimedOut) => persistence.shortens_hold = true,
                 Some(Retry::FollowUp) => forces_follow_up = true,
             }
-            if request.keep != Keep::All {
+            let mut outcome = outcome::of_judgment(behavior, test, &attempt, judgment);
+            if reason.is_none() {
+                if let Some((earlier, its_outcome)) = damaged {
+                    attempt.damaged = Some(Box::new(earlier));
+                    outcome = with_earlier_damage(outcome, &its_outcome);
+                }
+                return Attempted {
+                    attempt,
+                    outcome,
+                    shortcut,
+                    was_warm,
+                };
+            }
+            if reason == Some(Retry::TimedOut) && !outcome.differences.is_empty() {
+                damaged = Some((attempt, outcome));
+            } else if request.keep != Keep::All {
                 let _ = fs::remove_dir_all(request.directory.join(trial.name));
             }
         }

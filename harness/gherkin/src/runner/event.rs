@@ -106,8 +106,13 @@ impl RunResult {
             .scenarios
             .iter()
             .any(|(_, outcome)| !outcome.known.is_empty());
+        let mut outcomes = self.scenarios.iter();
+        let has_warning = outcomes.any(|(_, outcome)| !outcome.warnings.is_empty());
         match self.exit {
             Exit::Passed if has_known => "the only failures are accepted ones",
+            Exit::Passed if self.is_exploration() && has_warning => {
+                "no test failed, but some damage showed once and not again"
+            }
             Exit::Passed if self.is_exploration() => "the system survived every injected fault",
             exit => exit.description(),
         }

@@ -6,9 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use rehearsal_core::state::StoreKind;
+use rehearsal_core::text::short_list;
+use rehearsal_run::Exit;
+
+use crate::compare::{Difference, DifferenceKind};
 use crate::judge::damage::{DamageKey, damage};
 use crate::model::mark::Mark;
-use crate::model::outcome::Outcome;
+use crate::model::outcome::{Outcome, ReasonId};
 
 /// How much the result of a test relies on shortcuts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,7 +44,7 @@ fn claim(outcome: &Outcome) -> Claim {
 
 /// Chooses between the results of a test's fast run and its careful rerun.
 ///
-/// The careful result counts, with one exception. If the careful wait was cut short and is
+/// The careful result counts, and names the damage that it has not confirmed. There is one exception. If the careful wait was cut short and is
 /// inconclusive, it cannot tell whether a long timer would finish the work. A fast run that reached
 /// the horizon and found the work lost or stuck then decides (`streaq-polls-often`).
 pub(crate) fn weigh(fast: &Outcome, careful: Outcome) -> Outcome {
@@ -50,9 +55,49 @@ pub(crate) fn weigh(fast: &Outcome, careful: Outcome) -> Outcome {
             excerpt: careful.excerpt,
             ..fast.clone()
         }
+    } else if fast.mark.is_failure() && !has_only_waited(fast) {
+        with_earlier_damage(careful, fast)
     } else {
         careful
     }
+}
+
+/// Returns whether a test has no damage, apart from a wait without end. A careful run that passes has seen the
+/// timeout, which a leap hides from a client that counts its ticks (`bullmq-delayed-job`).
+fn has_only_waited(outcome: &Outcome) -> bool {
+    let mut reasons = outcome.reasons.iter();
+    outcome.differences.is_empty()
+        && outcome.has_reason(ReasonId::NoTimeout)
+        && reasons.all(|reason| reason.id == ReasonId::NoTimeout)
+}
+
+/// Adds to `outcome` the damage of an `earlier` run of its test that it does not show itself. A pass becomes
+/// [unconfirmed](Mark::Unconfirmed), and any other result gets a note.
+pub fn with_earlier_damage(mut outcome: Outcome, earlier: &Outcome) -> Outcome {
+    if outcome.mark.exit() == Exit::Passed {
+        return Outcome {
+            mark: Mark::Unconfirmed,
+            attempts: outcome.attempts,
+            second_faults: outcome.second_faults,
+            ..earlier.clone()
+        };
+    }
+    let addresses = |outcome: &Outcome| -> BTreeSet<String> {
+        // An extra file often has another name in each run.
+        let address = |difference: &Difference| match (difference.store_kind, difference.kind) {
+            (StoreKind::Files | StoreKind::Objects, DifferenceKind::Unexpected) => {
+                difference.store.clone()
+            }
+            _ => difference.address.clone(),
+        };
+        outcome.differences.iter().map(address).collect()
+    };
+    let gone = &addresses(earlier) - &addresses(&outcome);
+    if !gone.is_empty() {
+        let note = format!("damage to {} showed once and not again", short_list(&gone));
+        outcome.notes.push(note);
+    }
+    outcome
 }
 
 /// Whether a careful run has upheld each claim.
@@ -72,7 +117,10 @@ impl Confirmations {
         let rerun = || weigh(&outcome, rerun());
         match (shortcut, outcome.mark) {
             (Shortcut::None, _)
-            | (Shortcut::Reused | Shortcut::Hurried, Mark::Survived | Mark::Unreached) => {
+            | (
+                Shortcut::Reused | Shortcut::Hurried,
+                Mark::Survived | Mark::Unreached | Mark::Unconfirmed,
+            ) => {
                 return outcome;
             }
             // Another test's rerun vouches only for damage, not for a doubtful pass or for an
@@ -142,7 +190,7 @@ mod tests {
                 careful.clone()
             };
             let confirmed = confirmations.confirm((*outcome).clone(), shortcut, rerun, || ());
-            assert_eq!(confirmed.mark, careful.mark);
+            assert_eq!(confirmed.mark.exit(), careful.mark.exit());
         }
         count.get()
     }
@@ -170,6 +218,19 @@ mod tests {
     }
 
     #[test]
+    fn damage_that_does_not_show_again_is_kept() {
+        let lost = outcome(Kill, "a", &[(Missing, "orders")]);
+        let once = weigh(&lost, outcome(Kill, "a", &[]));
+        assert_eq!(
+            (once.mark, &once.differences),
+            (Mark::Unconfirmed, &lost.differences)
+        );
+        let other = weigh(&lost, outcome(Kill, "a", &[(Missing, "mails")]));
+        assert!(other.mark.is_failure() && other.notes.concat().contains("orders"));
+        assert_eq!(weigh(&lost, lost.clone()), lost);
+    }
+
+    #[test]
     fn a_pass_is_confirmed_only_if_a_leap_may_have_caused_it() {
         let passed = outcome(Kill, "a", &[]);
         assert_eq!(reruns(&[&passed], Shortcut::Hurried, &passed), 0);
@@ -185,7 +246,7 @@ mod tests {
         };
         let weighed = |fast, careful| weigh(&with(fast, false), with(careful, true)).mark;
         assert_eq!(weighed(Mark::Stuck, Mark::Inconclusive), Mark::Stuck);
-        assert_eq!(weighed(Mark::Stuck, Mark::Survived), Mark::Survived);
+        assert_eq!(weighed(Mark::Stuck, Mark::Survived), Mark::Unconfirmed);
         assert_eq!(
             weighed(Mark::Duplicated, Mark::Inconclusive),
             Mark::Inconclusive

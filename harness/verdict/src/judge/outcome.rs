@@ -5,7 +5,7 @@ use std::time::Duration;
 use rehearsal_core::text::plural;
 
 use crate::behavior::Behavior;
-use crate::judge::confirm::weigh;
+use crate::judge::confirm::{weigh, with_earlier_damage};
 use crate::judge::miss::Miss;
 use crate::judge::retry::substitution_note;
 use crate::judge::test::{Judge, Judgment, Need, available};
@@ -28,11 +28,11 @@ pub(crate) fn of_test(
         None => of_attempt(behavior, test, &recorded.first)?,
         Some(careful) => {
             let careful = of_attempt(behavior, test, careful)?;
-            // The first attempt matters only if the careful one could not tell.
-            if careful.mark == Mark::Inconclusive {
-                weigh(&of_attempt(behavior, test, &recorded.first)?, careful)
-            } else {
-                careful
+            match of_attempt(behavior, test, &recorded.first) {
+                Ok(fast) => weigh(&fast, careful),
+                Err(need) if careful.mark == Mark::Inconclusive => return Err(need),
+                // The first attempt has stopped at damage that no longer counts.
+                Err(_) => careful,
             }
         }
     };
@@ -49,10 +49,18 @@ fn of_attempt(behavior: &Behavior, test: &TestCase, attempt: &Attempt) -> Result
         Ok(judge) => judge,
         Err(error) => return Ok(without_controls(test, &error)),
     };
-    Ok(match &attempt.run {
+    let outcome = match &attempt.run {
         Ok(run) => of_judgment(behavior, test, attempt, judge.judge(run)?),
         Err(error) => Outcome::error(test, error),
-    })
+    };
+    let earlier = attempt.damaged.as_ref();
+    let earlier = earlier.and_then(|earlier| of_attempt(behavior, test, earlier).ok());
+    Ok(
+        match earlier.filter(|earlier| !earlier.differences.is_empty()) {
+            Some(earlier) => with_earlier_damage(outcome, &earlier),
+            None => outcome,
+        },
+    )
 }
 
 /// Returns `test` with its fault at the `substitute`, if there is one.

@@ -6,6 +6,10 @@ use rehearsal_checker::history::Conclusion;
 use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
+/// What reports say about a test that is [unconfirmed](Mark::Unconfirmed).
+pub const UNCONFIRMED: &str = "this damage showed once and not again; it depends on timing, or came from a \
+    shortcut, which `--thorough` does not take";
+
 /// The result of injecting a fault at a crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -14,6 +18,9 @@ pub enum Mark {
     Survived,
     /// The fault cannot have its effect at this crash point, so the test leaves the plan.
     Unreached,
+    /// One run of the test had damage, but the run that was to confirm it had none. Either a shortcut of the
+    /// first run has caused it, or it depends on timing.
+    Unconfirmed,
     /// The fault did not take effect in any attempt, or the system was still waiting for a timer.
     Inconclusive,
     /// The harness or its environment failed, or the harness could not tell what happened.
@@ -34,6 +41,7 @@ impl Mark {
         match self {
             Self::Survived => "survived",
             Self::Unreached => "impossible",
+            Self::Unconfirmed => "unconfirmed",
             Self::Inconclusive => "inconclusive",
             Self::Error => "error",
             Self::Lost => "lost",
@@ -48,7 +56,7 @@ impl Mark {
     pub(crate) fn describe_without_faults(self) -> &'static str {
         match self {
             Self::Survived | Self::Unreached => "behaves correctly",
-            Self::Inconclusive => "gives an inconclusive result",
+            Self::Unconfirmed | Self::Inconclusive => "gives an inconclusive result",
             Self::Error => "cannot be observed reliably",
             Self::Stuck => "does not finish its work",
             Self::Lost | Self::Duplicated | Self::WrongState => "ends in a wrong state",
@@ -66,7 +74,7 @@ impl Mark {
     /// Returns the verdict of a run in which this is the worst result.
     pub fn exit(self) -> Exit {
         match self {
-            Self::Survived | Self::Unreached => Exit::Passed,
+            Self::Survived | Self::Unreached | Self::Unconfirmed => Exit::Passed,
             Self::Inconclusive => Exit::Inconclusive,
             Self::Error => Exit::HarnessError,
             Self::Lost | Self::Duplicated | Self::Stuck | Self::WrongState => Exit::Failed,

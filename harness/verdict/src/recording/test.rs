@@ -42,6 +42,9 @@ pub struct Attempt {
     pub substitute: Option<CrashPoint>,
     /// The error says why the harness could not start a deployment.
     pub run: Result<TestRun, String>,
+    /// The latest of the earlier attempts in which a held call timed out, and the state was then wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damaged: Option<Box<Self>>,
 }
 
 /// What one deployment has shown.

@@ -18,7 +18,7 @@ use crate::compare::{describe_all, ignore_hint, ignore_line};
 use crate::judge::damage::Trigger;
 use crate::model::coverage::Gap;
 use crate::model::fault_kind::{FaultClass, FaultKind};
-use crate::model::mark::Mark;
+use crate::model::mark::{Mark, UNCONFIRMED};
 use crate::model::outcome::{FollowUp, Outcome};
 use crate::model::point::{TestCase, TestKey};
 use crate::plan::TestPlan;
@@ -563,7 +563,9 @@ impl<'a> Summary<'a> {
             .collect();
         let mut groups: indexmap::IndexMap<_, Vec<&Outcome>> = indexmap::IndexMap::new();
         for (index, outcome) in self.outcomes.iter().enumerate() {
-            if outcome.mark.exit() != Exit::Passed && !explained.contains(&index) {
+            if !matches!(outcome.mark, Mark::Survived | Mark::Unreached)
+                && !explained.contains(&index)
+            {
                 groups
                     .entry((outcome.mark, outcome.problems()))
                     .or_default()
@@ -581,7 +583,10 @@ impl<'a> Summary<'a> {
             lines.push(format!("rerun:   {}\n", self.rerun.command(&group[0].test)));
             add(
                 mark.exit(),
-                format_mark(mark),
+                match mark {
+                    Mark::Unconfirmed => format!("{}: {UNCONFIRMED}", format_mark(mark)),
+                    _ => format_mark(mark),
+                },
                 &(lines.join("\n") + &describe_history(group[0], sql == SqlDetail::Full)),
             );
         }
@@ -673,6 +678,7 @@ impl<'a> Summary<'a> {
             Mark::Duplicated,
             Mark::Stuck,
             Mark::WrongState,
+            Mark::Unconfirmed,
             Mark::Inconclusive,
             Mark::Error,
         ];
@@ -867,6 +873,7 @@ fn symbol(mark: Mark) -> char {
     match mark {
         Mark::Survived => '✓',
         Mark::Unreached => '·',
+        Mark::Unconfirmed => '~',
         Mark::Inconclusive => '?',
         Mark::Error => '!',
         Mark::Lost | Mark::Duplicated | Mark::Stuck | Mark::WrongState => '✗',
