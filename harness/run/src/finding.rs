@@ -43,11 +43,12 @@ pub enum Severity {
     Warning,
 }
 
-/// How one job fares under one class of faults. The worst result of its tests counts.
+/// How one job fares under one class of faults. One error is enough for `Unsafe`, but `Safe` and `Warning`
+/// need all tests of the class.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Safety {
-    /// No test has a verdict.
+    /// No test has failed, but not all have a verdict.
     #[default]
     Untested,
     Safe,
@@ -65,6 +66,9 @@ pub struct JobReport {
     pub repeats: Safety,
     pub races: Safety,
     pub hangs: Safety,
+    /// The names of the fields above that are `Untested` although some of their tests have a verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partly_tested: Vec<String>,
     /// Indexes into the findings of the run.
     pub findings: Vec<usize>,
     /// The reason why the job never ran, if it did not.

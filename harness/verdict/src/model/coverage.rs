@@ -131,6 +131,11 @@ impl Gap {
         )
     }
 
+    /// Returns whether tests that survive say too little with this gap.
+    pub(crate) fn prevents_pass(&self) -> bool {
+        matches!(self, Self::Unstable(_) | Self::NoWork)
+    }
+
     pub(crate) fn label(&self) -> &'static str {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",

@@ -4,6 +4,7 @@
 //! first case. Points at which a fault has the same result form a *group*, which needs only one
 //! test. A *gap* tells the user what the plan cannot test.
 
+pub(crate) mod narrowing;
 mod overtaken;
 pub(crate) mod race;
 pub mod selection;
@@ -31,6 +32,7 @@ use crate::model::point::{BadField, CrashPoint, Load, Phase, Site, TestCase, Tes
 use crate::model::request::Request;
 use crate::model::routine::Routine;
 use crate::model::trace::{Merge, Step, Trace};
+use crate::plan::narrowing::Narrowing;
 use crate::plan::race::{
     checked_writes, follows_enqueue, is_hold, is_queued_hold, is_work, may_share_memory,
     unstable_calls,
@@ -51,6 +53,9 @@ pub struct TestPlan {
     pub coverage: Coverage,
     /// The flow of each kind of message that is tested.
     pub flows: Vec<Flow>,
+    /// The tests of a default run that the options leave out.
+    #[serde(default)]
+    pub narrowing: Narrowing,
 }
 
 /// The system and the options from which tests are planned.
@@ -151,6 +156,7 @@ impl TestPlan {
             pairs: 0,
             coverage,
             flows,
+            narrowing: Narrowing::of(request),
         }
     }
 

@@ -6,6 +6,7 @@ pub mod gate;
 mod kafka;
 pub(crate) mod place;
 mod race;
+mod safety;
 pub(crate) mod shape;
 pub(crate) mod summary;
 mod terse;

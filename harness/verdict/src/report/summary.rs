@@ -11,13 +11,13 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_manifest::presets::Shape;
-use rehearsal_run::finding::{Fact, FindingReport, JobReport, Safety, Severity, align};
+use rehearsal_run::finding::{Fact, FindingReport, JobReport, Severity, align};
 use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
 use crate::compare::{describe_all, ignore_hint, ignore_line};
 use crate::judge::damage::Trigger;
 use crate::model::coverage::Gap;
-use crate::model::fault_kind::{FaultClass, FaultKind};
+use crate::model::fault_kind::FaultKind;
 use crate::model::mark::{Mark, UNCONFIRMED};
 use crate::model::outcome::{FollowUp, Outcome};
 use crate::model::point::{TestCase, TestKey};
@@ -27,8 +27,8 @@ use crate::report::finding::{Finding, Piece, findings};
 use crate::report::gate::{GateResult, Status};
 use crate::report::place::Place;
 use crate::report::shape::Owner;
-use crate::report::terse;
 use crate::report::warning::Warning;
+use crate::report::{safety, terse};
 
 /// A shorter recovery says more about the machine than about the system's timers.
 const NOTABLE_RECOVERY: Duration = Duration::from_secs(30);
@@ -214,7 +214,7 @@ impl<'a> Summary<'a> {
             .coverage
             .gaps
             .iter()
-            .find(|gap| matches!(gap, Gap::Unstable(_) | Gap::NoWork))
+            .find(|gap| gap.prevents_pass())
         {
             return Some(gap.to_string());
         }
@@ -400,36 +400,11 @@ impl<'a> Summary<'a> {
     /// Describes each job and route, with the least safe first and those that never ran last.
     pub fn jobs(&self, findings: &[FindingReport]) -> Vec<JobReport> {
         let coverage = &self.plan.coverage;
-        let explored = coverage
-            .jobs
-            .explored
-            .keys()
-            .map(|name| (name.clone(), JobReport::default()));
-        let mut jobs: BTreeMap<String, JobReport> = explored.collect();
-        for (index, outcome) in self.outcomes.iter().enumerate() {
-            let test = &outcome.test;
-            let job = jobs
-                .entry(self.plan.flow_of(test).job_at(test))
-                .or_default();
-            let safety = match test.fault.class() {
-                FaultClass::Crash => &mut job.crashes,
-                FaultClass::Error => &mut job.errors,
-                FaultClass::Repeat => &mut job.repeats,
-                FaultClass::Race => &mut job.races,
-                FaultClass::Hang => &mut job.hangs,
-            };
-            *safety = (*safety).max(match outcome.mark {
-                Mark::Survived => Safety::Safe,
-                mark if !mark.is_failure() => Safety::Untested,
-                _ if self.is_warning(index) => Safety::Warning,
-                _ => Safety::Unsafe,
-            });
-        }
-        let reports = jobs.into_iter().map(|(name, job)| JobReport {
+        let jobs = safety::of_jobs(self.plan, self.outcomes, |index| self.is_warning(index));
+        let reports = jobs.into_iter().map(|job| JobReport {
             findings: (0..findings.len())
-                .filter(|index| findings[*index].jobs.contains(&name))
+                .filter(|index| findings[*index].jobs.contains(&job.name))
                 .collect(),
-            name,
             ..job
         });
         let mut reports: Vec<JobReport> = reports.collect();

@@ -12,10 +12,13 @@ const SAFETY = { safe: ["passed", "✓"], unsafe: ["failed", "✗"], warning: ["
 function renderJobs() {
   if (!run.jobs.length) return;
   const link = (index) => [make("a", { href: `#f${index}`, title: run.findings[index].title }, String(index + 1)), " "];
-  const cell = (safety) => make("td", {}, make("span", { class: `verdict ${SAFETY[safety][0]}` }, `${SAFETY[safety][1]} ${safety}`));
+  const cell = (job, name) => {
+    const [style, symbol] = SAFETY[job[name]];
+    return make("td", {}, make("span", { class: `verdict ${style}` }, `${symbol} ${job.partly_tested?.includes(name) ? "partly tested" : job[name]}`));
+  };
   const rows = run.jobs.map((job) => make("tr", {},
     make("th", { scope: "row" }, job.name),
-    job.never_ran ? make("td", { colspan: FAULT_CLASSES.length, class: "muted" }, withCode(`never ran: ${job.never_ran}`)) : FAULT_CLASSES.map((name) => cell(job[name])),
+    job.never_ran ? make("td", { colspan: FAULT_CLASSES.length, class: "muted" }, withCode(`never ran: ${job.never_ran}`)) : FAULT_CLASSES.map((name) => cell(job, name)),
     make("td", {}, job.findings.map(link))));
   const headings = ["job", ...FAULT_CLASSES, "findings"].map((name) => make("th", { scope: "col" }, name));
   const section = document.getElementById("jobs");
