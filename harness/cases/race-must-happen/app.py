@@ -1,0 +1,30 @@
+"""Adds each order to a total. Its arguments choose whether that is atomic, and what makes a race hard to get."""
+import fcntl
+import json
+import os
+import sys
+import time
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+timeout = 3 if "impatient" in sys.argv else None
+server = redis.Redis(socket_timeout=timeout, retry=Retry(NoBackoff(), 0))
+leader = os.open(os.path.join(os.environ["SCRATCH"], "leader"), os.O_CREAT | os.O_WRONLY)
+if "leader" in sys.argv:
+    print("ready", flush=True)
+    fcntl.flock(leader, fcntl.LOCK_EX)
+
+while True:
+    order = server.lmove("orders", "working", "LEFT", "RIGHT")
+    if not order:
+        time.sleep(1)
+        continue
+    total = int(server.get("total") or 0)
+    if "atomic" in sys.argv:
+        server.incr("total")
+    else:
+        server.set("total", total + 1)
+    server.sadd("done", json.loads(order)["id"])
+    server.lrem("working", 1, order)
