@@ -61,6 +61,7 @@ pub struct Confinement {
 struct Log {
     written: BTreeSet<PathBuf>,
     shared: BTreeSet<PathBuf>,
+    real: BTreeSet<PathBuf>,
     refusals: Vec<Refusal>,
 }
 
@@ -152,6 +153,11 @@ impl Confinement {
         self.log().shared.clone()
     }
 
+    /// Returns the paths in those entries that a process has written to.
+    pub fn written_for_real(&self) -> BTreeSet<PathBuf> {
+        self.log().real.clone()
+    }
+
     /// Returns the first refusal of each path, in their order.
     pub fn refusals(&self) -> Vec<Refusal> {
         self.log().refusals.clone()
@@ -173,7 +179,12 @@ impl Confinement {
     pub(crate) fn record_write(&self, path: &Path) {
         let mut log = self.log();
         match self.zone(path) {
-            (Zone::Allowed, entry) => drop(log.shared.insert(entry.to_owned())),
+            (Zone::Allowed, entry) => {
+                log.shared.insert(entry.to_owned());
+                if log.real.len() < MAX_PATHS {
+                    log.real.insert(path.to_owned());
+                }
+            }
             _ if log.written.len() < MAX_PATHS => drop(log.written.insert(path.to_owned())),
             _ => {}
         }

@@ -182,6 +182,10 @@ fn an_allowed_directory_is_the_real_one() {
         machine.run(&files, "echo new > media/new");
         assert!(machine.path("project/media/new").exists());
         assert_eq!(files.shared(), [machine.path("project/media")].into());
+        assert_eq!(
+            files.written_for_real(),
+            [machine.path("project/media/new")].into()
+        );
     }
 }
 

@@ -32,6 +32,13 @@ pub struct FileAccess {
     pub refused: Vec<RefusedWrite>,
     /// The entries of `files.allow` that were written to.
     pub shared: BTreeSet<String>,
+    /// The real files that were written after startup, although `files.allow` does not list them. A machine
+    /// without views permits that in a disposable checkout.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub uncompared: BTreeSet<String>,
+    /// Whether the processes ran in containers, whose own files the harness does not see.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_containers: bool,
     /// The directories in which a sample has files, although a rehearsal has no copy of them.
     pub unloaded: BTreeSet<String>,
 }
@@ -44,6 +51,8 @@ impl FileAccess {
             }
         }
         self.shared.extend(other.shared);
+        self.uncompared.extend(other.uncompared);
+        self.has_containers |= other.has_containers;
         self.unloaded.extend(other.unloaded);
     }
 

@@ -196,6 +196,7 @@ impl Behavior {
         baseline.record_comparison(manifest, &mut coverage);
         let uncompared = uncompared::find(manifest, flows, &coverage);
         coverage.gaps.extend(uncompared);
+        coverage.gaps.extend(uncompared::find_files(baseline));
         coverage.add_file_access(file_access);
         if baseline.has_unawaited_job {
             coverage.gaps.push(Gap::NotAwaited);

@@ -7,7 +7,7 @@ use std::fmt;
 use rehearsal_core::evidence::FileAccess;
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
-use rehearsal_core::state::{StoreKind, describe_file_store};
+use rehearsal_core::state::{StoreKind, describe_file_store, is_file_address};
 use rehearsal_core::text::{plural, short_list};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,9 @@ use crate::model::effects::Effects;
 use crate::model::fault_kind::FaultKind;
 use crate::model::jobs::JobCoverage;
 use crate::model::reuse::Reuse;
+
+/// What is not compared if the processes run in containers.
+pub(crate) const CONTAINER_FILES: &str = "files in containers, outside `${scratch}`";
 
 /// What an exploration compared and what it left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +49,9 @@ pub struct Coverage {
     pub left_out: usize,
     /// The reasons why the coverage is incomplete.
     pub gaps: Vec<Gap>,
+    /// Whether the processes ran in containers, whose own files are not compared.
+    #[serde(default)]
+    pub has_containers: bool,
     /// The job types that ran, and those that did not.
     pub jobs: JobCoverage,
     /// The results that come from earlier runs.
@@ -67,6 +73,8 @@ pub enum Gap {
     NoEffect(RoleName),
     /// The system writes to this server, or may do so, and nothing shows the result.
     NotCompared(String),
+    /// Jobs change these files, which have no copy that could be compared.
+    UncomparedFiles(BTreeSet<String>),
     /// The system has run without a file, because a write was refused or a sample could not be loaded. This
     /// has the whole message.
     MissingFile(String),
@@ -133,14 +141,17 @@ impl Gap {
 
     /// Returns whether tests that survive say too little with this gap.
     pub(crate) fn prevents_pass(&self) -> bool {
-        matches!(self, Self::Unstable(_) | Self::NoWork)
+        matches!(
+            self,
+            Self::Unstable(_) | Self::NoWork | Self::UncomparedFiles(_)
+        )
     }
 
     pub(crate) fn label(&self) -> &'static str {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
             Self::Unstable(_) => "unstable",
-            Self::NotCompared(_) => "not compared",
+            Self::NotCompared(_) | Self::UncomparedFiles(_) => "not compared",
             Self::MissingFile(_) => "files",
             _ => "not tried",
         }
@@ -170,6 +181,15 @@ impl fmt::Display for Gap {
             Self::NotCompared(name) => write!(
                 f,
                 "what the system stores in `{name}`, so a lost or repeated write there cannot fail a test"
+            ),
+            Self::UncomparedFiles(paths) => write!(
+                f,
+                "jobs change {}, which this machine cannot compare, so a lost or repeated write would pass\n\
+                 to compare such files, point the system to `${{scratch}}`, or turn views on \
+                 (docs/concepts/files.md#without-views)\n\
+                 if they do not matter, add this line to the manifest:\n  {}",
+                short_list(paths),
+                line_that_accepts(paths),
             ),
             Self::MissingFile(message) => f.write_str(message),
             Self::SubmitUrl(name) => write!(
@@ -233,6 +253,22 @@ impl fmt::Display for Obstacle {
     }
 }
 
+/// Returns the line of the manifest which says that `paths` need not be compared.
+fn line_that_accepts(paths: &BTreeSet<String>) -> String {
+    // A file in a subdirectory may have a generated name, so its directory stands for it.
+    let places = paths.iter().map(|path| match path.rsplit_once('/') {
+        Some((directory, _)) if directory.contains('/') => directory,
+        _ => path,
+    });
+    let places = serde_json::Value::from_iter(places.collect::<BTreeSet<_>>());
+    if paths.iter().all(|path| is_file_address(path)) {
+        format!("explore: {{ ignore: {places} }}")
+    } else {
+        // No machine compares a file outside the project, the home directory and `/tmp`.
+        format!("files: {{ allow: {places} }}")
+    }
+}
+
 fn quoted(calls: &BTreeSet<NormalizedCall>) -> BTreeSet<String> {
     calls.iter().map(|call| format!("\"{call}\"")).collect()
 }
@@ -246,6 +282,7 @@ impl Coverage {
 
     /// Adds a gap for each write that has not gone to a test's own files, unless it is known.
     pub(crate) fn add_file_access(&mut self, access: &FileAccess) {
+        self.has_containers = access.has_containers;
         self.gaps.retain(|gap| !matches!(gap, Gap::MissingFile(_)));
         self.gaps.extend(
             [access.describe_refusals(), access.describe_unloaded()]
@@ -329,9 +366,33 @@ impl Coverage {
                 .into_iter()
                 .map(|line| ("never ran", line)),
         );
+        facts.extend(
+            self.has_containers
+                .then(|| ("not compared", CONTAINER_FILES.to_owned())),
+        );
         facts.retain(|(_, text)| !text.is_empty());
         facts.extend(self.reuse.facts(in_full));
         facts.extend(self.gaps.iter().map(|gap| (gap.label(), gap.to_string())));
         facts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_line_accepts_all_files_that_cannot_be_compared() {
+        let line = |paths: &[&str]| {
+            line_that_accepts(&paths.iter().map(|&path| path.to_owned()).collect())
+        };
+        assert_eq!(
+            line(&["./db.sqlite3", "./media/a1.jpg", "./media/b2.jpg"]),
+            r#"explore: { ignore: ["./db.sqlite3","./media"] }"#
+        );
+        assert_eq!(
+            line(&["/builds/out/a"]),
+            r#"files: { allow: ["/builds/out"] }"#
+        );
     }
 }

@@ -1,13 +1,16 @@
-//! Finds the servers in which the system keeps state that no test compares. A bug in that state would
+//! Finds the servers and files in which the system keeps state that no test compares. A bug in that state would
 //! pass unseen, so each of them is a gap in the coverage.
 //!
 //! A server that runs as a process of the manifest is not a gap if it passes its data on to something
 //! that is compared: a dependency or a file.
 
+use std::collections::BTreeSet;
+
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::state::is_file_address;
 use rehearsal_manifest::{Manifest, Provide, protocol};
 
+use crate::behavior::baseline::Baseline;
 use crate::model::coverage::{Coverage, Gap};
 use crate::model::flow::{CallKind, Flow, FlowCall};
 
@@ -32,6 +35,20 @@ pub(crate) fn find(manifest: &Manifest, flows: &[Flow], coverage: &Coverage) -> 
     let allowed = manifest.network.allow.iter().map(ToString::to_string);
     let names = dependencies.chain(servers).chain(allowed);
     names.map(Gap::NotCompared).collect()
+}
+
+/// Returns the real files that the fault-free runs have changed, unless the manifest ignores them.
+pub(crate) fn find_files(baseline: &Baseline) -> Option<Gap> {
+    let runs = baseline
+        .workloads
+        .values()
+        .flat_map(|workload| &workload.runs);
+    let paths = runs.flat_map(|run| &run.file_access.uncompared);
+    let paths: BTreeSet<String> = paths
+        .filter(|path| !baseline.filter.ignores(path))
+        .cloned()
+        .collect();
+    (!paths.is_empty()).then_some(Gap::UncomparedFiles(paths))
 }
 
 /// The system, as its fault-free runs have shown it.

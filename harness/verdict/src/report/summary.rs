@@ -16,7 +16,7 @@ use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
 use crate::compare::{describe_all, ignore_hint, ignore_line};
 use crate::judge::damage::Trigger;
-use crate::model::coverage::Gap;
+use crate::model::coverage::{CONTAINER_FILES, Gap};
 use crate::model::fault_kind::FaultKind;
 use crate::model::mark::{Mark, UNCONFIRMED};
 use crate::model::outcome::{FollowUp, Outcome};
@@ -638,6 +638,11 @@ impl<'a> Summary<'a> {
             .map(|gap| format!("{}: {gap}", gap.label()));
         jobs.into_iter()
             .chain(gaps)
+            .chain(
+                coverage
+                    .has_containers
+                    .then(|| format!("not compared: {CONTAINER_FILES}")),
+            )
             .chain(pairs)
             .chain(impossible)
             .chain(absent)

@@ -153,8 +153,12 @@ impl Files {
             return;
         };
         let refused = files.refusals().into_iter().map(|refusal| refusal.path);
-        self.at_startup
-            .get_or_init(|| refused.chain(files.written()).collect());
+        self.at_startup.get_or_init(|| {
+            refused
+                .chain(files.written())
+                .chain(files.written_for_real())
+                .collect()
+        });
     }
 
     fn is_from_startup(&self, path: &Path) -> bool {
@@ -202,9 +206,22 @@ impl Files {
 
     /// Returns the writes that have not gone to this rehearsal's own files.
     pub(super) fn access(&self) -> FileAccess {
+        let has_containers = self.protection.has_containers();
         let Some(files) = &self.confinement else {
-            return FileAccess::default();
+            return FileAccess {
+                has_containers,
+                ..FileAccess::default()
+            };
         };
+        // These are the files that a view would compare. The others are logs, PID files and caches.
+        let is_state = |path: &PathBuf| {
+            (!self.is_from_startup(path) || sqlite::is_database(path))
+                && !sqlite::is_companion(path)
+                && !path.is_dir()
+                && !rehearsal_inputs::is_ignored(path)
+        };
+        let uncompared = files.written_for_real().into_iter().filter(is_state);
+        let uncompared = uncompared.filter(|path| !self.protection.is_declared(path));
         let refused = files.refusals().into_iter().map(|refusal| {
             let is_from_startup = self.is_from_startup(&refusal.path);
             self.protection.explain(&refusal, is_from_startup)
@@ -212,6 +229,10 @@ impl Files {
         let shared = files.shared().into_iter();
         FileAccess {
             refused: refused.collect(),
+            uncompared: uncompared
+                .map(|path| self.protection.roots().describe(&path))
+                .collect(),
+            has_containers,
             unloaded: self.unloaded.get().cloned().unwrap_or_default(),
             shared: shared
                 .map(|path| self.protection.roots().describe(&path))

@@ -99,6 +99,8 @@ pub(in crate::rehearsal) struct Protection {
     views: Result<Arc<Views>, String>,
     /// A path may appear only during the build, so these are not canonical yet.
     allowed: Vec<PathBuf>,
+    /// Those of them that the manifest lists.
+    declared: Vec<PathBuf>,
     harmless: Vec<PathBuf>,
     /// Holds the temporary directories.
     directory: PathBuf,
@@ -124,6 +126,7 @@ impl Protection {
             in_home.map_or_else(|| project.join(entry), |(_, path)| path)
         };
         let mut allowed: Vec<PathBuf> = manifest.files.allow.iter().map(expand).collect();
+        let declared = allowed.clone();
         let is_needed =
             !is_allowed(&allowed, Path::new("/")) && has_host_commands(manifest, has_containers);
         let views = if is_needed {
@@ -158,6 +161,7 @@ impl Protection {
             uses_scratch: manifest.uses_scratch,
             views,
             allowed,
+            declared,
             harmless: harmless.chain(library.map(Path::to_owned)).collect(),
             directory: registry
                 .directory()
@@ -190,6 +194,15 @@ impl Protection {
 
     pub(super) fn uses_scratch(&self) -> bool {
         self.uses_scratch
+    }
+
+    pub(super) fn has_containers(&self) -> bool {
+        !self.has_host_processes
+    }
+
+    /// Returns whether `files.allow` accepts that `path` is not compared.
+    pub(super) fn is_declared(&self, path: &Path) -> bool {
+        is_allowed(&self.declared, path)
     }
 
     fn has_view(&self, path: &Path) -> bool {
