@@ -9,7 +9,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-timeout = 3 if "impatient" in sys.argv else None
+timeout = 5.5 if "impatient" in sys.argv else None
 server = redis.Redis(socket_timeout=timeout, retry=Retry(NoBackoff(), 0))
 leader = os.open(os.path.join(os.environ["SCRATCH"], "leader"), os.O_CREAT | os.O_WRONLY)
 if "leader" in sys.argv:
@@ -17,10 +17,10 @@ if "leader" in sys.argv:
     fcntl.flock(leader, fcntl.LOCK_EX)
 
 while True:
-    order = server.lmove("orders", "working", "LEFT", "RIGHT")
+    order = server.blmove("orders", "working", 1, "LEFT", "RIGHT")
     if not order:
-        time.sleep(1)
         continue
+    time.sleep(1.5)
     total = int(server.get("total") or 0)
     if "atomic" in sys.argv:
         server.incr("total")

@@ -796,9 +796,11 @@ impl FaultPhase<'_> {
             !deployment.activity(|activity| activity.is_open(hit.call))
                 && rehearsal.incarnations().contains(&hit.incarnation)
         };
-        // First, let the other jobs of the first message run.
-        self.wait_for_others(hit, hit.at, limits.idle, is_done)
-            .await?;
+        // First, let the other jobs of the first message run. In a short hold, they run beside the second.
+        if !self.persistence.shortens_hold {
+            self.wait_for_others(hit, hit.at, limits.idle, is_done)
+                .await?;
+        }
         // Then `second` and `release` run together, because the second submission may get its reply
         // only after the held call is released.
         let is_submitted = Cell::new(false);
