@@ -92,7 +92,11 @@ impl Suite {
     }
 
     /// Selects the driver from the command line, the environment or the manifest, in that order.
-    fn driver(&self, run: &RunInfo) -> Result<DriverKind, StepError> {
+    /// Returns the driver of `run`. Its option comes before the environment and the manifest.
+    ///
+    /// # Errors
+    /// If the driver is unknown.
+    pub fn driver(&self, run: &RunInfo) -> Result<DriverKind, StepError> {
         if let Some(driver) = &run.driver {
             return driver.parse().map_err(StepError::invalid);
         }
@@ -171,6 +175,7 @@ impl Suite {
             real_time: false,
             no_cache: false,
             driver: None,
+            origin: None,
         };
         // No process starts, so containers are needed only for a `prepare` command in an image.
         let driver = if self

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::accepted::{FileError, read_json, replace_json};
+use crate::origin::find_commit;
 
 const FILE: &str = "shard.json";
 pub const SUMMARY: &str = "summary.json";
@@ -28,6 +29,13 @@ pub struct Shard {
     pub number: usize,
     /// The total number of shards.
     pub of: usize,
+}
+
+impl Shard {
+    /// Returns the argument that selects this shard.
+    pub fn to_arg(self) -> String {
+        format!("--shard={}/{}", self.number, self.of)
+    }
 }
 
 impl FromStr for Shard {
@@ -233,15 +241,6 @@ impl ShardFile {
             .find(|(same, _)| !same)
             .map(|(_, difference)| difference)
     }
-}
-
-fn find_commit(manifest: &Path) -> Option<String> {
-    let manifest = manifest.canonicalize().ok()?;
-    let mut git = std::process::Command::new("git");
-    git.args(["rev-parse", "--verify", "--quiet", "HEAD"]);
-    let output = git.current_dir(manifest.parent()?).output().ok()?;
-    let commit = String::from_utf8(output.stdout).ok()?;
-    output.status.success().then(|| commit.trim().to_owned())
 }
 
 fn digest(texts: &[String]) -> String {

@@ -35,7 +35,8 @@ use super::console::columns;
 use super::merge::MergedShards;
 use super::options::{AcceptedFiles, GateArguments, SystemArguments};
 use super::output::{
-    KeepArgument, ReportArgument, check_for_exploration, create_run_directory, route, write_reports,
+    KeepArgument, ReportArgument, check_for_exploration, create_run_directory, print_tally, route,
+    write_reports,
 };
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
 
@@ -101,7 +102,8 @@ pub(super) fn explore(
         Some(run) => arguments.scope.merge_with_saved(run)?,
         None => arguments.scope.clone(),
     };
-    let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
+    let selection = scope.describe(arguments.point.as_deref());
+    let info = Arc::new(system.new_tested_run(&suite, scope.seed, selection));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let _directory = create_run_directory(&info)?;
     // `done` has the results of the run that `--resume` continues, if any.
@@ -440,6 +442,7 @@ impl Conclusion<'_> {
         let tests = Some(&self.summary);
         let results = to_results(info, manifest, tests, self.evidence, self.duration);
         let exit = results.result.exit;
+        print_tally(&results, console);
         let written = options.map_or(Exit::Passed, |options| {
             write_reports(&results, options, console)
         });
@@ -485,7 +488,9 @@ fn print_verdict(
             .count()
     };
     let warnings = count(&|finding| finding.severity == Severity::Warning);
-    let unknown = count(&|finding| finding.verdict == Exit::Inconclusive);
+    let unknown = count(&|finding| {
+        finding.severity == Severity::Error && finding.verdict == Exit::Inconclusive
+    });
     let mut counts = vec![plural(result.findings.len() - warnings - unknown, "error")];
     counts.extend((unknown > 0).then(|| format!("{unknown} inconclusive")));
     if let Some(gate) = summary.gate() {
@@ -543,7 +548,11 @@ fn accept_command(
 
 /// Combines the results of all shards, prints them, and writes the reports of a new run.
 pub(super) fn merge(
-    MergedShards { shards, problems }: MergedShards<'_>,
+    MergedShards {
+        shards,
+        problems,
+        origin,
+    }: MergedShards<'_>,
     system: &SystemArguments,
     gate: &GateArguments,
     options: ReportOptions,
@@ -554,7 +563,10 @@ pub(super) fn merge(
     let files = gate.files.open(&system.manifest)?;
     let runs = shards.directories();
     let scope = ScopeArguments::read(runs[0])?;
-    let info = system.new_run(shards.system(), scope.seed);
+    let info = RunInfo {
+        origin,
+        ..system.new_run(shards.system(), scope.seed)
+    };
     let _directory = create_run_directory(&info)?;
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
     let faults = scope.fault_kinds()?;

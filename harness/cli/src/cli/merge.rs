@@ -7,9 +7,9 @@ use std::sync::Arc;
 use clap::Args;
 use rehearsal::internal::is_derived;
 use rehearsal_gherkin::report::{RecordedResults, ReportOptions};
-use rehearsal_gherkin::{Evidence, KnownFailures, RunResult, ScenarioId, ScenarioOutcome};
-use rehearsal_run::Exit;
+use rehearsal_gherkin::{Evidence, KnownFailures, RunInfo, RunResult, ScenarioId, ScenarioOutcome};
 use rehearsal_run::shards::{Command, SUMMARY, Shards, copy_files};
+use rehearsal_run::{Exit, Origin};
 
 use super::known_failures::conclude;
 use super::options::{AcceptArguments, GateArguments, SystemArguments};
@@ -75,6 +75,7 @@ pub(super) fn merge(
     let merged = MergedShards {
         shards: &shards,
         problems: problems.clone(),
+        origin: Origin::of_shards(recorded.iter().flat_map(|shard| &shard.run.origin)),
     };
     let mut exit = match shards.command() {
         Command::Run => merge_runs(merged, &recorded, system, &gate.files, options, console)?,
@@ -101,6 +102,8 @@ pub(super) struct MergedShards<'a> {
     pub(super) shards: &'a Shards,
     /// The problems that belong to no single test, such as a missing shard.
     pub(super) problems: Vec<Evidence>,
+    /// What the shards have tested, which need not be the current checkout.
+    pub(super) origin: Option<Origin>,
 }
 
 /// Returns each problem of the shards once, followed by the `gaps` between them.
@@ -119,7 +122,11 @@ fn combine_problems(recorded: &[RecordedResults], gaps: &[Evidence]) -> Vec<Evid
 
 /// Combines the shards of `rehearse run`, and writes the reports into a new run directory.
 fn merge_runs(
-    MergedShards { shards, problems }: MergedShards<'_>,
+    MergedShards {
+        shards,
+        problems,
+        origin,
+    }: MergedShards<'_>,
     recorded: &[RecordedResults],
     system: &SystemArguments,
     gate: &AcceptArguments,
@@ -128,7 +135,10 @@ fn merge_runs(
 ) -> Result<Exit, CommandError> {
     let gate = gate.open::<KnownFailures>(&system.manifest)?;
     let seed = recorded.first().map_or(0, |shard| shard.run.seed);
-    let run = system.new_run(shards.system(), seed);
+    let run = RunInfo {
+        origin,
+        ..system.new_run(shards.system(), seed)
+    };
     let _directory = super::output::create_run_directory(&run)?;
     let results = || recorded.iter().map(|shard| &shard.result);
     let verdicts = problems.iter().map(|problem| problem.verdict);
@@ -191,7 +201,9 @@ fn merge_runs(
     let passed = checked.count(Exit::Passed);
     let all = checked.scenarios.len();
     console.print(&format!("{text}{passed} of {all} scenarios passed\n"));
-    let written = write_reports(&RecordedResults::new(run, checked, rerun), options, console);
+    let results = RecordedResults::new(run, checked, rerun);
+    super::output::print_tally(&results, console);
+    let written = write_reports(&results, options, console);
     // `conclude` applies the accepted file itself, and `--accept` needs the failures as they were.
     Ok(conclude(gate, &result, console)?.max(written))
 }

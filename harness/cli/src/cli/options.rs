@@ -4,10 +4,12 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use rehearsal::internal::suite::Suite;
+use rehearsal_core::redact::printable;
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
-use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile, read_accepted, write_file};
+use rehearsal_run::{Exit, Origin};
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
 
@@ -67,7 +69,25 @@ impl SystemArguments {
             real_time: false,
             no_cache: self.no_cache,
             driver: self.driver.as_ref().map(ToString::to_string),
+            origin: None,
         }
+    }
+
+    /// Like [`Self::new_run`], for a run of `suite` whose reports say what it has tested. `selection` has the
+    /// arguments that choose its tests.
+    pub(super) fn new_tested_run(
+        &self,
+        suite: &Suite,
+        seed: u64,
+        selection: Vec<String>,
+    ) -> RunInfo {
+        let run = self.new_run(&suite.manifest().name, seed);
+        let selection = selection.iter().map(|word| printable(word)).collect();
+        // An unknown driver is reported when the run starts.
+        let driver = suite.driver(&run).ok();
+        let origin =
+            driver.map(|driver| Origin::new(&self.manifest.path(), driver.to_string(), selection));
+        RunInfo { origin, ..run }
     }
 
     /// Returns the arguments that select this manifest and driver in another `rehearse` command.

@@ -152,6 +152,13 @@ pub(super) fn route(
     (options, progress)
 }
 
+/// Prints the counts that all reports have, and what was tested.
+pub(super) fn print_tally(results: &RecordedResults, console: &mut Console) {
+    let origin = results.run.origin.as_ref();
+    let origin = origin.map_or_default(|origin| format!(" · {origin}"));
+    console.print(&format!("tested: {}{origin}\n", results.result.tally()));
+}
+
 /// Writes all reports of a finished run, and returns the status of [`report_errors`].
 pub(super) fn write_reports(
     results: &RecordedResults,

@@ -28,7 +28,8 @@ use super::merge::MergedShards;
 use super::old_version::{FromArguments, Samples};
 use super::options::{AcceptedFiles, GateArguments, SystemArguments};
 use super::output::{
-    KeepArgument, ReportArgument, check_for_exploration, create_run_directory, route, write_reports,
+    KeepArgument, ReportArgument, check_for_exploration, create_run_directory, print_tally, route,
+    write_reports,
 };
 use super::{Application, CommandError, Console, ManifestArgument, with_environment};
 
@@ -111,7 +112,12 @@ pub(super) fn rollout(
         job_names: arguments.job.clone(),
         shard: arguments.shard,
     };
-    let info = Arc::new(system.new_run(&suite.manifest().name, 1));
+    let jobs = arguments.job.iter().map(|name| format!("--job={name}"));
+    let selection = request.from.iter().cloned().chain(jobs);
+    let selection = selection
+        .chain(arguments.shard.map(Shard::to_arg))
+        .collect();
+    let info = Arc::new(system.new_tested_run(&suite, 1, selection));
     let _directory = create_run_directory(&info)?;
     write_shard_file(suite.manifest(), &request, &info)?;
     let (mut options, _) = route(requests, system, console);
@@ -286,7 +292,11 @@ fn read(path: &Path, current: Option<&Manifest>) -> Result<(Recording, Vec<Judge
 
 /// Combines the results of all shards, prints them, and writes the reports of a new run.
 pub(super) fn merge(
-    MergedShards { shards, problems }: MergedShards<'_>,
+    MergedShards {
+        shards,
+        problems,
+        origin,
+    }: MergedShards<'_>,
     system: &SystemArguments,
     gate: &GateArguments,
     options: ReportOptions,
@@ -294,7 +304,10 @@ pub(super) fn merge(
 ) -> Result<Exit, CommandError> {
     check_for_exploration(&options.requests)?;
     let files = gate.files.open(&system.manifest)?;
-    let info = system.new_run(shards.system(), 1);
+    let info = RunInfo {
+        origin,
+        ..system.new_run(shards.system(), 1)
+    };
     let _directory = create_run_directory(&info)?;
     let mut merged: Option<Recording> = None;
     let mut jobs = Vec::new();
@@ -399,6 +412,7 @@ impl Conclusion<'_> {
                 .map_err(CommandError::harness_error)?;
         }
         console.print(&text);
+        print_tally(&results, console);
         let written = options.map_or(Exit::Passed, |options| {
             write_reports(&results, options, console)
         });

@@ -123,7 +123,9 @@ pub(super) fn run(
     let run = Arc::new(RunInfo {
         is_full_suite,
         real_time: arguments.real_time,
-        ..arguments.system.new_run(&project.system(), arguments.seed)
+        ..arguments
+            .system
+            .new_tested_run(&project, arguments.seed, arguments.selection.to_args())
     });
     let mut shard = arguments
         .selection

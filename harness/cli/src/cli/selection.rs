@@ -72,6 +72,15 @@ impl SelectionArguments {
         self.pick(manifest)
     }
 
+    /// Returns the arguments that choose the scenarios.
+    pub(super) fn to_args(&self) -> Vec<String> {
+        let tags = self.tags.iter().map(|tags| format!("--tags={tags}"));
+        let names = self.name.iter().map(|name| format!("--name={name}"));
+        let shard = self.shard.iter().map(|shard| format!("--shard={shard}"));
+        let paths = self.paths.iter().cloned();
+        paths.chain(tags).chain(names).chain(shard).collect()
+    }
+
     /// Describes the selected shard for `rehearse merge` and `--resume`.
     pub(super) fn shard(
         &self,

@@ -50,7 +50,7 @@ fn writes_the_reports_of_run() {
     assert_eq!(failed[0]["label"], "lost");
     assert_eq!(summary["findings"][0]["shape"], "acknowledged-too-early");
     assert_eq!(printed.matches("::error file=").count(), 1);
-    assert_eq!(read("junit.xml").matches("<failure").count(), 1);
+    assert_eq!(read("junit.xml").matches("<failure").count(), failed.len());
     assert_eq!(read("summary.md").matches("```mermaid").count(), 2);
     assert_eq!(read("junit.xml"), read("../../out.xml"));
     assert_eq!(read("summary.md").trim(), read("../../job.md").trim());

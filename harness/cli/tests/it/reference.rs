@@ -307,6 +307,7 @@ fn json_page_describes_every_field() {
     let rename = Regex::new(r#"rename = "(\w+)""#).unwrap();
     for (heading, prefix, file, name) in [
         ("summary.json", "", SUMMARY, "SummaryFile"),
+        ("summary.json", "", "run/src/origin.rs", "Origin"),
         ("summary.json", "scenarios.", SUMMARY, "SummaryEntry"),
         ("summary.json", "scenarios.", SCENARIO, "ScenarioInfo"),
         ("summary.json", "scenarios.", OUTCOME, "ScenarioOutcome"),

@@ -19,7 +19,7 @@ const VERSIONS: [(&str, &str); 3] = [
 ];
 
 /// The types that appear in the stable JSON formats.
-const JSON_TYPES: [(&str, &str); 29] = [
+const JSON_TYPES: [(&str, &str); 31] = [
     ("gherkin/src/report/summary.rs", "struct SummaryFile"),
     ("gherkin/src/report/summary.rs", "struct SummaryEntry"),
     ("gherkin/src/runner/world.rs", "struct ScenarioInfo"),
@@ -29,6 +29,8 @@ const JSON_TYPES: [(&str, &str); 29] = [
     ("gherkin/src/runner/outcome.rs", "struct Warning"),
     ("gherkin/src/runner/outcome.rs", "struct StepRecord"),
     ("gherkin/src/runner/outcome.rs", "struct FinalTotal"),
+    ("run/src/origin.rs", "struct Origin"),
+    ("run/src/finding.rs", "struct JobReport"),
     ("run/src/finding.rs", "struct Fact"),
     ("run/src/finding.rs", "struct FindingReport"),
     ("gherkin/src/error.rs", "struct Row"),

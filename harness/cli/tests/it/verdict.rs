@@ -1,7 +1,10 @@
-//! Tests that the exit code, the terminal and every report have the same verdict.
+//! Tests that the exit code, the terminal and every report have the same verdict and counts.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::process::Command;
 
+use regex::Regex;
 use rehearsal_run::Exit::{self, Failed, Inconclusive, Passed};
 use serde_json::Value;
 
@@ -90,6 +93,97 @@ fn assert_verdict(project: &Sandbox, arguments: &str, exit: Exit) {
             agrees,
             "{output} of `{arguments}` must say {exit}:\n{printed}"
         );
+    }
+    assert_counts(project, &printed);
+}
+
+/// Returns the data from which `report.html` is drawn.
+fn page_data(project: &Sandbox) -> Value {
+    let pattern = Regex::new(r#"id="run">(.*?)</script>"#).unwrap();
+    serde_json::from_str(&pattern.captures(&project.report("report.html")).unwrap()[1]).unwrap()
+}
+
+/// Compares the counts of the latest run in `printed` and in its reports.
+#[track_caller]
+fn assert_counts(project: &Sandbox, printed: &str) {
+    let line = Regex::new(r"(?m)^(?:tested: )?(\d+ passed, [^·\n]*)").unwrap();
+    let line = line.captures(printed).unwrap();
+    let counts = line[1].trim().split(", ").map(|part| {
+        let (count, verdict) = part.split_once(' ').unwrap();
+        (verdict.to_owned(), count.parse().unwrap())
+    });
+    let counts: BTreeMap<String, usize> = counts.filter(|(_, count)| *count > 0).collect();
+    let summary: Value = serde_json::from_str(&project.report("summary.json")).unwrap();
+    assert_eq!(summary["counts"], serde_json::json!(counts), "{printed}");
+    assert_eq!(page_data(project)["counts"], summary["counts"]);
+    let total: usize = counts.values().sum();
+    if let Some(heading) = Regex::new(r"(?m)^(\d+) (test|scenario)s?[:,]")
+        .unwrap()
+        .captures(printed)
+    {
+        assert_eq!(heading[1], total.to_string(), "{printed}");
+    }
+    // The suite `run` has the problems that belong to no test.
+    let junit = project.report("junit.xml");
+    let junit = junit.split(r#"<testsuite name="run""#).next().unwrap();
+    let count = |verdict| counts.get(verdict).copied().unwrap_or_default();
+    for (element, expected) in [
+        ("<testcase ", total),
+        ("<failure", count("failed")),
+        ("<error", count("inconclusive") + count("error")),
+        ("<skipped", count("not run")),
+    ] {
+        assert_eq!(junit.matches(element).count(), expected, "{junit}");
+    }
+}
+
+#[test]
+fn all_outputs_count_the_same_tests_and_name_their_origin() {
+    let project = project();
+    let git = |line: &str| {
+        let mut git = Command::new("git");
+        let output = git.args(line.split(' ')).current_dir(project.path(""));
+        String::from_utf8(output.output().unwrap().stdout).unwrap()
+    };
+    git("init");
+    git("add .");
+    git("-c user.name=a -c user.email=a@example.com -c commit.gpgsign=false commit -m a");
+    let commit = git("rev-parse HEAD").trim().to_owned();
+    for (command, selection, is_dirty) in [
+        ("run", "--name=passes", false),
+        // Several tests of this run show the same finding.
+        ("explore", "--fault=kill,lost-reply,rejected", false),
+        ("explore", "--fault=kill --shard=1/2", true),
+        ("explore", "--fault=kill --for=1ms", true),
+    ] {
+        if is_dirty {
+            fs::write(project.path("notes.txt"), "").unwrap();
+        }
+        let arguments: Vec<_> = [command, "--no-cache"]
+            .into_iter()
+            .chain(selection.split(' '))
+            .collect();
+        let printed = project.rehearse(&arguments).out;
+        assert_counts(&project, &printed);
+        let page = page_data(&project);
+        let origin = page["origin"].as_str().unwrap();
+        assert!(printed.contains(origin), "{printed}");
+        for part in [&commit[..12], "processes", selection] {
+            assert!(origin.contains(part), "{origin}");
+        }
+        assert_eq!(origin.contains("dirty"), is_dirty, "{origin}");
+        let junit = project.report("junit.xml");
+        for (name, value) in [
+            ("commit", commit.as_str()),
+            ("dirty", &is_dirty.to_string()),
+            ("driver", "processes"),
+            ("selection", selection),
+        ] {
+            assert!(
+                junit.contains(&format!(r#"name="{name}" value="{value}""#)),
+                "{junit}"
+            );
+        }
     }
 }
 

@@ -1,12 +1,13 @@
-//! `junit.xml`: one test suite per feature, and one test case per scenario or example row. A
-//! finding is one test case, which replaces the tests that show it.
+//! `junit.xml`: one test suite per feature, and one test case per scenario, example row or test, so that
+//! the counts are those of the other reports. Each finding lends its title to one of its tests.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use rehearsal_core::redact::redactor;
-use rehearsal_run::Exit;
 use rehearsal_run::finding::FindingReport;
+use rehearsal_run::{Exit, Origin};
 
 use super::rerun_command::RerunCommand;
 use super::terminal::table;
@@ -17,6 +18,7 @@ use crate::{Evidence, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
 pub struct Junit {
     destination: Destination,
     rerun: RerunCommand,
+    origin: Option<Origin>,
 }
 
 impl Junit {
@@ -24,6 +26,7 @@ impl Junit {
         Self {
             destination: destination.into(),
             rerun,
+            origin: None,
         }
     }
 
@@ -41,7 +44,7 @@ impl Junit {
                 self.status(NonSuccessKind::Error, scenario, outcome, cause)
             }
         };
-        let mut test_case = TestCase::new(scenario.name.as_str(), status);
+        let mut test_case = TestCase::new(&*redactor().stable(&scenario.name), status);
         test_case.set_classname(scenario.path.as_str());
         test_case.set_time(outcome.duration);
         test_case.add_property(("location", scenario.location().as_str()));
@@ -102,18 +105,28 @@ impl Junit {
 
     fn report(&self, result: &RunResult) -> quick_junit::Report {
         let mut suites: Vec<((&str, &str), TestSuite)> = Vec::new();
-        if !result.findings.is_empty() {
-            let mut suite = TestSuite::new("findings");
-            suite.add_test_cases(
-                result
-                    .findings
-                    .iter()
-                    .map(|finding| finding_case(finding, result)),
-            );
-            suites.push((("", "findings"), suite));
+        let examples = examples(result);
+        let mut findings = TestSuite::new("findings");
+        for finding in &result.findings {
+            let example = examples.iter().find(|(_, own)| **own == finding);
+            let mut case = finding_case(finding, result);
+            match example {
+                Some((index, _)) => add_findings(&mut case, *index, result),
+                // Otherwise the cases of its tests have it.
+                None if finding.tests.is_empty() => {}
+                None => continue,
+            }
+            findings.add_test_case(case);
         }
-        for (scenario, outcome) in result.unexplained() {
-            let case = self.case(scenario, outcome);
+        if !findings.test_cases.is_empty() {
+            suites.push((("", "findings"), findings));
+        }
+        let scenarios = result.scenarios.iter().enumerate();
+        for (index, (scenario, outcome)) in
+            scenarios.filter(|(index, _)| !examples.contains_key(index))
+        {
+            let mut case = self.case(scenario, outcome);
+            add_findings(&mut case, index, result);
             let key = (scenario.path.as_str(), scenario.feature.as_str());
             let position = suites.iter().position(|(known, _)| *known == key);
             let position = position.unwrap_or_else(|| {
@@ -140,10 +153,49 @@ impl Junit {
             }
             suites.push((("", "run"), suite));
         }
+        // The format has no properties for a whole file.
+        if let Some(origin) = &self.origin {
+            for (_, suite) in &mut suites {
+                suite.add_property(("commit", origin.commit.as_deref().unwrap_or("none")));
+                suite.add_property(("dirty", origin.dirty.to_string().as_str()));
+                suite.add_property(("driver", origin.driver.as_str()));
+                suite.add_property(("selection", origin.describe_selection().as_str()));
+            }
+        }
         let mut report = quick_junit::Report::new("rehearsal");
         report.set_time(result.duration);
         report.add_test_suites(suites.into_iter().map(|(_, suite)| suite));
         report
+    }
+}
+
+/// Chooses for each finding a test with the same verdict that stands for it. Returns the findings by the indexes
+/// of those tests. A finding gets none if others have taken all its tests.
+fn examples(result: &RunResult) -> BTreeMap<usize, &FindingReport> {
+    let mut examples = BTreeMap::new();
+    for finding in &result.findings {
+        let is_free = |test: &&usize| {
+            let scenario = result.scenarios.get(**test);
+            !examples.contains_key(*test)
+                && scenario.is_some_and(|(_, outcome)| outcome.verdict == finding.verdict)
+        };
+        if let Some(test) = finding.tests.iter().find(is_free) {
+            examples.insert(*test, finding);
+        }
+    }
+    examples
+}
+
+/// Adds the findings that the test with this `index` shows to its `case`.
+fn add_findings(case: &mut TestCase, index: usize, result: &RunResult) {
+    let findings = result.findings.iter();
+    let mut text = String::new();
+    for finding in findings.filter(|finding| finding.tests.contains(&index)) {
+        case.add_property(("finding", finding.heading().as_str()));
+        let _ = writeln!(text, "{}\n{}", finding.heading(), finding.body());
+    }
+    if !text.is_empty() {
+        case.status.set_description(text);
     }
 }
 
@@ -171,6 +223,9 @@ fn finding_case(finding: &FindingReport, result: &RunResult) -> TestCase {
 
 impl Report for Junit {
     fn event(&mut self, event: &RunEvent) -> Result<(), ReportError> {
+        if let RunEvent::RunStarted { run, .. } = event {
+            self.origin.clone_from(&run.origin);
+        }
         let RunEvent::RunEnded { result } = event else {
             return Ok(());
         };

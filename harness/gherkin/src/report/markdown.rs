@@ -57,6 +57,9 @@ impl Markdown {
             run.id,
             run.seed
         );
+        if let Some(origin) = &run.origin {
+            let _ = writeln!(page, "Tested: {}\n", markdown_line(&origin.to_string()));
+        }
         for evidence in &result.evidence {
             let _ = writeln!(
                 page,

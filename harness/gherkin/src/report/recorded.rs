@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rehearsal_core::ids::RunId;
 use rehearsal_core::redact::printable;
-use rehearsal_run::Exit;
 use rehearsal_run::finding::{Fact, FindingReport, JobReport};
+use rehearsal_run::{Exit, Origin};
 use serde::Deserialize;
 
 use crate::{
@@ -59,6 +59,8 @@ struct RecordedRun {
     #[serde(default)]
     system: String,
     seed: u64,
+    #[serde(flatten)]
+    origin: Option<Origin>,
     exit: Option<Exit>,
     #[serde(deserialize_with = "from_seconds")]
     duration: Duration,
@@ -86,10 +88,14 @@ struct RecordedScenario {
 impl RecordedResults {
     /// Wraps a finished run. Masks secrets and escapes control characters, because the text may
     /// come from the system under test or from another machine.
-    pub fn new(run: RunInfo, mut result: RunResult, rerun: Vec<String>) -> Self {
+    pub fn new(mut run: RunInfo, mut result: RunResult, rerun: Vec<String>) -> Self {
         let sanitize = |text: &mut String| *text = printable(text);
         result.evidence.iter_mut().for_each(Evidence::sanitize);
         result.warnings.iter_mut().for_each(sanitize);
+        run.origin
+            .iter_mut()
+            .flat_map(Origin::texts_mut)
+            .for_each(sanitize);
         result
             .jobs
             .iter_mut()
@@ -157,6 +163,7 @@ impl RecordedResults {
             real_time: false,
             no_cache: false,
             driver: None,
+            origin: summary.origin,
         };
         let result = RunResult {
             exit: summary.exit.unwrap_or(Exit::Interrupted),

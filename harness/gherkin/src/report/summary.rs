@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RunId;
-use rehearsal_run::Exit;
 use rehearsal_run::finding::{Fact, FindingReport, JobReport};
+use rehearsal_run::{Exit, Origin};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
@@ -38,6 +38,8 @@ struct SummaryFile<'a> {
     run: &'a RunId,
     system: &'a str,
     seed: u64,
+    #[serde(flatten)]
+    origin: Option<&'a Origin>,
     /// Either `running` or `ended`.
     state: &'static str,
     exit: Option<Exit>,
@@ -116,6 +118,7 @@ impl Summary {
             run: &run.id,
             system: &run.system,
             seed: run.seed,
+            origin: run.origin.as_ref(),
             state: if result.is_some() { "ended" } else { "running" },
             exit: result.map(|result| result.exit),
             code: result.map(|result| result.exit.code()),

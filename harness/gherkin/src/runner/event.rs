@@ -86,6 +86,16 @@ pub struct RunResult {
 }
 
 impl RunResult {
+    /// The verdicts in the order in which counts are listed.
+    pub(crate) const VERDICTS: [Exit; 6] = [
+        Exit::Passed,
+        Exit::Failed,
+        Exit::Inconclusive,
+        Exit::HarnessError,
+        Exit::Invalid,
+        Exit::Interrupted,
+    ];
+
     /// Returns whether `scenarios` holds the tests of an exploration.
     pub fn is_exploration(&self) -> bool {
         self.coverage.is_some()
@@ -157,6 +167,16 @@ impl RunResult {
             .iter()
             .filter(|(_, outcome)| outcome.ran && outcome.verdict == verdict)
             .count()
+    }
+
+    /// Returns the counts of the verdicts as plain text, such as `9 passed, 0 failed, 2 not run`.
+    pub fn tally(&self) -> String {
+        let shown = Self::VERDICTS
+            .into_iter()
+            .filter(|exit| matches!(exit, Exit::Passed | Exit::Failed) || self.count(*exit) > 0);
+        let skipped = (self.skipped() > 0).then(|| format!("{} not run", self.skipped()));
+        let counts = shown.map(|exit| format!("{} {exit}", self.count(exit)));
+        counts.chain(skipped).collect::<Vec<_>>().join(", ")
     }
 
     /// Counts the scenarios that did not run.

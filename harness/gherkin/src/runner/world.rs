@@ -79,6 +79,8 @@ pub struct RunInfo {
     pub is_full_suite: bool,
     /// The name of the driver to use instead of the manifest's `driver`, if any.
     pub driver: Option<String>,
+    /// What the run tests. It is `None` if the caller does not know, or a saved run does not say.
+    pub origin: Option<rehearsal_run::Origin>,
 }
 
 /// The inputs for opening a world.

@@ -42,6 +42,7 @@ fn run_with(
         real_time: false,
         no_cache: false,
         driver: None,
+        origin: None,
     });
     let options = RunOptions::new(NonZeroUsize::new(4), project.limits());
     rehearse(

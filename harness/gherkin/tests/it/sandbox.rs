@@ -89,6 +89,7 @@ impl Sandbox {
             real_time: false,
             no_cache: false,
             driver: None,
+            origin: None,
         });
         fs::create_dir_all(&run.directory).unwrap();
         let out = Stream::new(Box::new(fs::File::create(self.path("out")).unwrap()));

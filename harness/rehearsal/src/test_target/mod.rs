@@ -321,6 +321,7 @@ pub(crate) fn new_run(
         real_time: false,
         no_cache: false,
         driver: None,
+        origin: None,
     });
     let directory = RunDirectory::create(&run.directory).ok();
     (run, directory)

@@ -8,7 +8,8 @@ use std::time::Instant;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::text::plural;
 use rehearsal_explore::read_recording;
-use rehearsal_gherkin::Evidence;
+use rehearsal_gherkin::report::RecordedResults;
+use rehearsal_gherkin::{Evidence, RunInfo};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::GatedRun;
@@ -96,7 +97,11 @@ pub(in crate::cli) fn analyze(
         evidence: Vec::from_iter(missing.map(|text| Evidence::new(Exit::Inconclusive, text))),
         duration: started.elapsed(),
     };
-    let info = arguments.new_run(&system.name, request.seed);
+    let recorded = RecordedResults::read(&request.directory).ok();
+    let info = RunInfo {
+        origin: recorded.and_then(|recorded| recorded.run.origin.clone()),
+        ..arguments.new_run(&system.name, request.seed)
+    };
     conclusion.write(files, &info, &manifest.path(), None, console)
 }
 

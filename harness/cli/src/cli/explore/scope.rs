@@ -125,6 +125,17 @@ impl ScopeArguments {
             .collect()
     }
 
+    /// Returns all arguments that make the tests differ from those of a default run.
+    pub(super) fn describe(&self, point: Option<&str>) -> Vec<String> {
+        let limits = [
+            point.map(|id| format!("--point={id}")),
+            self.until.as_ref().map(|time| format!("--for={time}")),
+            self.shard.map(Shard::to_arg),
+        ];
+        let limits = limits.into_iter().flatten().collect();
+        [self.to_selection_args(), self.to_args(), limits].concat()
+    }
+
     pub(super) fn jobs(&self) -> &[String] {
         &self.job
     }

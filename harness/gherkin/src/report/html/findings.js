@@ -29,7 +29,8 @@ function renderJobs() {
 // Returns a text such as "2 errors, 1 warning".
 function countFindings() {
   const warnings = run.findings.filter((finding) => finding.severity === "warning").length;
-  return `${plural(run.findings.length - warnings, "error")}, ${plural(warnings, "warning")}`;
+  const unknown = run.findings.filter((finding) => finding.severity !== "warning" && finding.verdict === "inconclusive").length;
+  return `${plural(run.findings.length - warnings - unknown, "error")}, ${unknown ? `${unknown} inconclusive, ` : ""}${plural(warnings, "warning")}`;
 }
 
 function renderFindings() {

@@ -36,6 +36,7 @@ pub struct Html {
 struct PageData<'a> {
     run: &'a str,
     seed: u64,
+    origin: Option<String>,
     directory: String,
     system: &'a str,
     exit: Exit,
@@ -96,6 +97,7 @@ impl Html {
         let page_data = PageData {
             run: run.id.as_str(),
             seed: run.seed,
+            origin: run.origin.as_ref().map(ToString::to_string),
             directory: result.directory.display().to_string(),
             system: &run.system,
             exit: result.exit,

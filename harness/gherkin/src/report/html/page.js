@@ -32,6 +32,7 @@ function renderHeader() {
       run.findings.length ? make("span", {}, countFindings()) : null,
       make("span", {}, `${plural(run.scenarios.length, run.noun)}: ${counts}`), make("span", {}, seconds(run.duration)), theme),
     ...run.warnings.map((warning) => make("p", { class: "muted" }, warning)),
+    ...(run.origin ? [make("p", { class: "muted" }, run.origin)] : []),
     make("p", { class: "muted" }, `run ${run.run}, seed ${run.seed}, reports in `, make("code", {}, run.directory)));
   if (run.evidence.length) {
     const section = document.getElementById("run-errors");

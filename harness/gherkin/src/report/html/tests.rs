@@ -22,6 +22,7 @@ fn large_run(directory: &Path) -> (RunInfo, RunResult) {
         no_cache: false,
         is_full_suite: false,
         driver: None,
+        origin: None,
     };
     let mut random = StdRng::seed_from_u64(1);
     let scenarios = (0..500).map(|number| {

@@ -97,7 +97,11 @@ impl<W: Write + Send + 'static> Terminal<W> {
             "Starting run {}: {count}{parallelism}, seed {}",
             run.id, run.seed
         );
-        self.print(&self.painter.dim(&line))
+        self.print(&self.painter.dim(&line))?;
+        match &run.origin {
+            Some(origin) => self.print(&self.painter.dim(&format!("Testing {origin}"))),
+            None => Ok(()),
+        }
     }
 
     fn on_scenario_ended(

@@ -149,22 +149,14 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
     if let Some(flakiness) = table::flakiness(result) {
         lines.extend([flakiness, String::new()]);
     }
-    let verdicts = [
-        Exit::Passed,
-        Exit::Failed,
-        Exit::Inconclusive,
-        Exit::HarnessError,
-        Exit::Invalid,
-        Exit::Interrupted,
-    ];
-    let mut counts: Vec<String> = verdicts
+    let mut counts: Vec<String> = RunResult::VERDICTS
         .into_iter()
         .map(|exit| (exit, result.count(exit)))
         .filter(|(_, count)| *count > 0)
         .map(|(exit, count)| painter.verdict(exit, &format!("{count} {exit}")))
         .collect();
     let skipped = (result.skipped() > 0).then(|| format!("{} not run", result.skipped()));
-    counts.extend(skipped.clone());
+    counts.extend(skipped);
     lines.push(format!(
         "{}: {}",
         format_scenario_count(result.scenarios.len()),
@@ -181,14 +173,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
     ));
     // CI parses the next line to count tests, so that line must contain only the counts and no
     // color codes.
-    let shown = verdicts
-        .into_iter()
-        .filter(|exit| matches!(exit, Exit::Passed | Exit::Failed) || result.count(*exit) > 0);
-    let counts: Vec<String> = shown
-        .map(|exit| format!("{} {exit}", result.count(exit)))
-        .chain(skipped)
-        .collect();
-    lines.push(counts.join(", "));
+    lines.push(result.tally());
     lines.join("\n")
 }
 
