@@ -46,6 +46,24 @@ pub fn terminal(text: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
+/// Like [`terminal`], for the text of a JSON document. Its strings keep their values.
+pub fn json(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for (at, character) in text.char_indices() {
+        // No line of such a document starts with `::`.
+        if is_unsafe(character)
+            || CI_MARKERS
+                .iter()
+                .any(|marker| text[at..].starts_with(marker))
+        {
+            let _ = write!(escaped, "\\u{:04x}", u32::from(character));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
 fn is_unsafe(character: char) -> bool {
     (character.is_control() && !matches!(character, '\n' | '\t'))
         || matches!(
@@ -110,5 +128,13 @@ mod tests {
             markdown_line("a|b <i> *c*\nsecond"),
             "a\\|b &lt;i&gt; \\*c\\*"
         );
+    }
+
+    #[test]
+    fn json_keeps_its_values() {
+        let name = "\x1b\u{9b}\u{202e} ##[error]x";
+        let text = json(&serde_json::Value::from(name).to_string());
+        assert_eq!(terminal(&text), text);
+        assert_eq!(serde_json::from_str::<String>(&text).unwrap(), name);
     }
 }

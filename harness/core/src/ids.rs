@@ -6,6 +6,9 @@ use std::fmt;
 use arcstr::ArcStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// Comes before the name of a message in its key, as in `key-of-M1`.
+pub const MESSAGE_KEY_PREFIX: &str = "key-of-";
+
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

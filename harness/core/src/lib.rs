@@ -1,6 +1,6 @@
 //! Basic types and text utilities for the other crates of the harness: IDs, SQL tokens, normalized
-//! calls, secret masking, escaping and private directories. This crate depends on no other harness
-//! crate.
+//! calls, secret masking, escaping, the versions of stored files and private directories. This crate
+//! depends on no other harness crate.
 
 #[cfg(not(unix))]
 compile_error!(
@@ -18,17 +18,20 @@ pub mod escape;
 pub mod evidence;
 pub mod excerpt;
 pub mod footprint;
+pub mod format;
 pub mod ids;
 pub mod index;
 pub mod iter;
 mod members;
 pub mod message_filter;
 pub mod normalized;
+pub mod path_tokens;
 pub mod private_dir;
 pub mod redact;
 pub mod rows;
 pub mod run_directory;
 pub mod secret;
+pub mod settings;
 pub mod sql;
 pub mod stack_trace;
 pub mod state;

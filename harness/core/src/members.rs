@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use percent_encoding::{percent_decode, percent_decode_str};
 use regex::bytes::Regex;
 
-use crate::secret::{NAME_HINTS, is_distinctive, is_secret_member, is_secret_name};
+use crate::secret::{HINT, is_distinctive, is_secret_member, is_secret_name};
 
 /// Returns the name and the value of each secret member of `body`.
 pub(crate) fn secret_members(body: &[u8]) -> Vec<(String, String)> {
@@ -28,9 +28,6 @@ pub(crate) fn secret_members(body: &[u8]) -> Vec<(String, String)> {
 
 fn search(body: &[u8]) -> Vec<(String, String)> {
     // This runs for every call, so only the names that have a hint are examined.
-    static HINT: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(&format!("(?i-u){}", NAME_HINTS.join("|"))).expect("the pattern is valid")
-    });
     let is_in_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_-".contains(byte);
     let mut members = Vec::new();
     let mut end = 0;
@@ -128,7 +125,7 @@ fn form_value(bytes: &[u8]) -> Option<Vec<String>> {
 
 /// Returns the strings in an array or an object that can be secrets. Not all of them are, as in
 /// `"token": {"type": "bearer", "value": "aB3"}`.
-fn strings_in(mut bytes: &[u8]) -> Vec<String> {
+pub(crate) fn strings_in(mut bytes: &[u8]) -> Vec<String> {
     let mut strings = Vec::new();
     while !bytes.is_empty() {
         let (value, length) = quoted(bytes).unwrap_or((String::new(), 1));

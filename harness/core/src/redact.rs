@@ -2,8 +2,8 @@
 //!
 //! A [`Redactor`] replaces three things:
 //!
-//! - Registered secrets, and the password or the AWS signature of any URL become a *mask*, such as
-//!   `***(API_KEY#3f9a12)`. It has the secret's name, if there is one, and the start of its digest.
+//! - Registered secrets, and the password, the tokens or the AWS signature of any URL become a *mask*, such as
+//!   `***(API_KEY#3f9a12)`. It has the secret's name, if there is one, and a part of its digest.
 //! - The value of a sensitive JSON member becomes a *digest*, which is a short keyed hash.
 //! - Values from sensitive members, columns and headers become digests everywhere else too.
 //!
@@ -26,17 +26,27 @@ use percent_encoding::{
 use regex::Regex;
 use ring::hmac;
 
-use crate::members::{closing_quote, opening_quote, secret_members, unescape, unquoted_length};
+use crate::ids::MESSAGE_KEY_PREFIX;
+use crate::members::{
+    closing_quote, opening_quote, secret_members, strings_in, unescape, unquoted_length,
+};
+use crate::path_tokens::{path_length, path_tokens};
 use crate::secret::{
-    MASK, MIN_BARE_LEN, is_distinctive, is_opaque, is_secret_name, is_token, names_secret_url,
-    secret_parameters, url_parts,
+    MASK, MIN_BARE_LEN, is_distinctive, is_opaque, is_secret_field, is_secret_name, is_token,
+    names_secret_url, secret_parameters, url_parts,
 };
 
+/// A regular expression for a mask.
+pub const MASK_PATTERN: &str = r"\*\*\*\([[:word:].-]*#[0-9a-f]{6}\)";
 /// The text that `explore` shows for a value that may vary. It is never replaced with a digest.
 const ANY: &str = "<any>";
 const DIGEST_PREFIX: &str = "digest:";
 /// The number of hex digits in a mask. They only have to tell apart the values in one report.
 const MASK_DIGITS: usize = 6;
+/// The length from which a run of letters counts as a generated ID.
+pub const MIN_ID_LETTERS: usize = 20;
+/// The schemes of the URLs whose paths can have tokens.
+const WEB_SCHEMES: [&[u8]; 4] = [b"http", b"https", b"ws", b"wss"];
 /// The texts between a name and its value, in the formats that bodies, logs and reports use.
 const SEPARATORS: [&str; 17] = [
     "=",
@@ -130,6 +140,17 @@ struct State {
     /// A bitset of hashed pattern prefixes. The scan skips input positions whose bit is not set.
     filter: Vec<u64>,
     names: BTreeMap<Source, BTreeSet<String>>,
+    /// See [`Redactor::add_public`].
+    public: BTreeSet<String>,
+}
+
+/// The secrets that a scan has found by their place.
+#[derive(Default)]
+struct Discoveries {
+    /// The values of sensitive JSON members.
+    values: Vec<String>,
+    /// The tokens in URLs that are not registered yet.
+    tokens: Vec<String>,
 }
 
 enum Rule {
@@ -222,6 +243,14 @@ impl Redactor {
         names.insert(name.to_owned());
     }
 
+    /// Declares a text by which results refer to something, such as the name of a queue or the ID of a
+    /// message. No part of it is taken for a secret because of the place in which it is found.
+    pub fn add_public(&self, text: &str) {
+        if !self.read().public.contains(text) {
+            self.write().public.insert(text.to_owned());
+        }
+    }
+
     /// Returns the names that were declared for `source`.
     pub fn names(&self, source: Source) -> BTreeSet<String> {
         self.read().names.get(&source).cloned().unwrap_or_default()
@@ -276,6 +305,20 @@ impl Redactor {
         }
     }
 
+    /// Registers the value of a setting that is a secret.
+    pub(crate) fn add_setting(&self, name: &str, value: &str) {
+        if !self.read().is_public(value) {
+            self.add_lines(name, value);
+        }
+    }
+
+    /// Registers the parts of a URL that grants access by itself.
+    pub(crate) fn add_secret_url(&self, name: &str, url: &str) {
+        for part in url_parts(url, true) {
+            self.add_setting(name, part);
+        }
+    }
+
     fn add_variable_part(&self, name: &str, part: &str) {
         let mask = self.mask(name, part);
         for form in [part, &percent_decode_str(part).decode_utf8_lossy()] {
@@ -288,6 +331,28 @@ impl Redactor {
         for (name, value) in secret_parameters(query) {
             self.add_sent(name, value);
             self.add_sent(name, &percent_decode_str(value).decode_utf8_lossy());
+        }
+    }
+
+    /// Registers the tokens in the path of a request.
+    pub fn observe_path(&self, path: &str) {
+        for token in path_tokens(path) {
+            self.add_sent("", &path[token]);
+        }
+    }
+
+    /// Registers the value of a column or of a field of a hash, if its name is that of a secret. The value
+    /// may be a JSON document that has secret members.
+    pub fn observe_field(&self, name: &str, value: &str) {
+        if value.starts_with(['{', '[']) {
+            self.observe_body(value.as_bytes());
+            if is_secret_name(name) {
+                for string in strings_in(value.as_bytes()) {
+                    self.add_sent(name, &string);
+                }
+            }
+        } else if is_secret_field(name, value) {
+            self.add_sent(name, value);
         }
     }
 
@@ -322,7 +387,11 @@ impl Redactor {
         } else {
             format!("{name}={value}")
         };
-        if !value.starts_with(MASK) && !self.read().patterns.contains_key(pattern.as_bytes()) {
+        let is_new = {
+            let state = self.read();
+            !state.patterns.contains_key(pattern.as_bytes()) && !state.is_public(value)
+        };
+        if is_new && !value.starts_with(MASK) {
             self.register(name, value, &self.mask(name, value), Rule::Learned);
         }
     }
@@ -400,6 +469,13 @@ impl Redactor {
         DIGITS.replace_all(&masked, "$1$2$3").into_owned().into()
     }
 
+    /// Returns whether an identifier in a history is `original`. Another process may have masked it.
+    pub fn is_saved_form(&self, saved: &str, original: &str) -> bool {
+        saved == original
+            || saved.contains(MASK)
+                && self.stable(saved) == self.stable(&self.string(original, Purpose::Identifier))
+    }
+
     /// Redacts the content of a call, which may be binary and may have been truncated.
     pub fn content<'c>(&self, content: &'c [u8]) -> Cow<'c, [u8]> {
         self.scan(content, InputEnd::Truncated, Purpose::Display).0
@@ -418,7 +494,8 @@ impl Redactor {
     /// file and as a digest later.
     pub fn json_except<'j>(&self, json: &'j str, identifiers: &[&str]) -> Cow<'j, str> {
         let bytes = json.as_bytes();
-        if !self.read().may_match(bytes) {
+        let may_have_request = !identifiers.is_empty() && json.contains(" /");
+        if !may_have_request && !self.read().may_match(bytes) {
             return Cow::Borrowed(json);
         }
         let mut redacted = String::with_capacity(json.len());
@@ -501,8 +578,31 @@ impl Redactor {
         // short value already follows its name.
         let has_name = is_distinctive(value) && !name.contains(value) && name.bytes().all(is_plain);
         let name = if has_name { name } else { "" };
-        let digits = &self.keyed_hash(value.as_bytes())[..MASK_DIGITS];
+        let digits = mask_digits(value, &self.keyed_hash(value.as_bytes()));
         format!("{MASK}({name}#{digits})")
+    }
+
+    /// Masks the tokens in an identifier such as `POST /hooks/abc`. The result depends only on the text,
+    /// and not on what has been learned so far.
+    fn without_tokens<'t>(&self, identifier: Cow<'t, str>) -> Cow<'t, str> {
+        let request = identifier.split_once(" /");
+        let is_method =
+            |word: &str| word == "*" || word.bytes().all(|byte| byte.is_ascii_uppercase());
+        let url = identifier.split_once("://");
+        let start = match (request, url) {
+            (Some((method, _)), _) if is_method(method) => method.len() + 1,
+            (_, Some((scheme, _))) if WEB_SCHEMES.contains(&scheme.as_bytes()) => scheme.len() + 3,
+            _ => return identifier,
+        };
+        let mut masked = identifier.clone();
+        for token in path_tokens(&identifier[start..]).into_iter().rev() {
+            let range = start + token.start..start + token.end;
+            let token = &identifier[range.clone()];
+            if !self.read().is_public(token) {
+                masked.to_mut().replace_range(range, &self.mask("", token));
+            }
+        }
+        masked
     }
 
     fn digest(&self, value: &[u8]) -> String {
@@ -510,35 +610,42 @@ impl Redactor {
     }
 
     fn string<'t>(&self, text: &'t str, purpose: Purpose) -> Cow<'t, str> {
-        match self.scan(text.as_bytes(), InputEnd::Complete, purpose).0 {
+        let masked = match self.scan(text.as_bytes(), InputEnd::Complete, purpose).0 {
             Cow::Borrowed(_) => Cow::Borrowed(text),
             Cow::Owned(bytes) => Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()),
+        };
+        match purpose {
+            Purpose::Identifier => self.without_tokens(masked),
+            Purpose::Display | Purpose::Key => masked,
         }
     }
 
     /// Returns the redacted bytes and the number of input bytes that were consumed.
     fn scan<'i>(&self, input: &'i [u8], end: InputEnd, purpose: Purpose) -> (Cow<'i, [u8]>, usize) {
-        let mut values = Vec::new();
-        let scanned = self.scan_once(input, end, purpose, &mut values);
-        if values.is_empty() {
+        let mut found = Discoveries::default();
+        let scanned = self.scan_once(input, end, purpose, &mut found);
+        if found.values.is_empty() && found.tokens.is_empty() {
             return scanned;
         }
-        for value in values.iter().filter(|value| is_distinctive(value)) {
+        for value in found.values.iter().filter(|value| is_distinctive(value)) {
             self.add_digested(value);
+        }
+        for token in &found.tokens {
+            self.add_sent("", token);
         }
         // The first scan found new sensitive values. Scan again, because they may also appear
         // elsewhere in this input.
-        self.scan_once(input, end, purpose, &mut values)
+        self.scan_once(input, end, purpose, &mut found)
     }
 
-    /// Replaces each match in `input`, and adds the values of sensitive JSON members to `values`.
+    /// Replaces each match in `input`, and adds the secrets that it recognizes by their place to `found`.
     /// Stops early at a match that needs more input. The result is like that of `scan`.
     fn scan_once<'i>(
         &self,
         input: &'i [u8],
         end: InputEnd,
         purpose: Purpose,
-        values: &mut Vec<String>,
+        found: &mut Discoveries,
     ) -> (Cow<'i, [u8]>, usize) {
         let state = self.read();
         let mut output = Vec::new();
@@ -554,6 +661,21 @@ impl Redactor {
                 InputEnd::Open if rest.len() > MAX_PENDING => InputEnd::Truncated,
                 end => end,
             };
+            // In a stream, the start of the scheme may have been written already.
+            let is_web =
+                |scheme: &&[u8]| input[..at].ends_with(scheme) || scheme.ends_with(&input[..at]);
+            if let Some(url) = rest.strip_prefix(b"://")
+                && WEB_SCHEMES.iter().any(is_web)
+            {
+                let length = path_length(url);
+                if length == url.len() && end == InputEnd::Open {
+                    break;
+                }
+                let url = str::from_utf8(&url[..length]).unwrap_or_default();
+                let tokens = path_tokens(url).into_iter().map(|token| &url[token]);
+                let new = tokens.filter(|token| !state.patterns.contains_key(token.as_bytes()));
+                found.tokens.extend(new.map(str::to_owned));
+            }
             let (start, stop, replacement) = match state.find(rest, end, purpose) {
                 Match::None => {
                     at += 1;
@@ -574,7 +696,7 @@ impl Redactor {
                         let quote = String::from_utf8_lossy(opening_quote(rest));
                         digest = format!("{quote}{digest}{quote}");
                     }
-                    values.push(value);
+                    found.values.push(value);
                     (start, stop, digest)
                 }
             };
@@ -605,6 +727,7 @@ impl Default for State {
             patterns: BTreeMap::new(),
             filter: vec![0; FILTER_BITS / 64],
             names: BTreeMap::new(),
+            public: BTreeSet::new(),
         };
         state.insert("://".to_owned(), Rule::Url);
         for name in SECRET_PREFIXES {
@@ -627,6 +750,17 @@ impl State {
         if !is_kept {
             self.patterns.insert(pattern, rule);
         }
+    }
+
+    /// A short value is masked only after its name, so it can be equal to anything.
+    fn is_public(&self, value: &str) -> bool {
+        // An instance of a process has a name such as `worker-1`.
+        let process = value.trim_end_matches(|last: char| last.is_ascii_digit() || last == '#');
+        let process = process.strip_suffix('-').unwrap_or(value);
+        is_distinctive(value)
+            && (value.contains(MESSAGE_KEY_PREFIX) && !is_token(value)
+                || self.public.contains(process)
+                || self.public.iter().any(|text| text.contains(value)))
     }
 
     fn passes_filter(&self, bytes: &[u8]) -> bool {
@@ -705,6 +839,27 @@ impl State {
         let mut before = self.patterns.range::<[u8], _>((Unbounded, Included(bytes)));
         before.next_back()
     }
+}
+
+/// Returns the part of `hash` that the mask of `value` shows. It has digits if `value` reads as a generated
+/// ID, and only letters otherwise. A recording thus has the same addresses as the live run.
+fn mask_digits(value: &str, hash: &str) -> String {
+    /// A word with this many digits is taken for an ID wherever it occurs.
+    const MIN_DIGITS: usize = 4;
+    let mut runs = value.split(|letter: char| !letter.is_ascii_alphabetic());
+    let is_id = value.contains(|letter: char| letter.is_ascii_digit())
+        || runs.any(|run| run.len() >= MIN_ID_LETTERS);
+    if !is_id {
+        let letters = hash
+            .bytes()
+            .filter(u8::is_ascii_alphabetic)
+            .chain([b'f'; MASK_DIGITS]);
+        return letters.take(MASK_DIGITS).map(char::from).collect();
+    }
+    let parts = (0..=hash.len() - MASK_DIGITS).map(|at| &hash[at..at + MASK_DIGITS]);
+    let mut parts =
+        parts.filter(|part| part.bytes().filter(u8::is_ascii_digit).count() >= MIN_DIGITS);
+    parts.next().unwrap_or(&hash[..MASK_DIGITS]).to_owned()
 }
 
 /// Finds the value of a URL's parameter, which begins at `start`.
@@ -839,6 +994,8 @@ fn member_value(rest: &[u8], name_end: usize, end: InputEnd) -> Match<'static> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const TOKEN: &str = "madeUp3Hd8Ys5Bp0Jf6Ru2Ge";
 
     fn with_password(password: &str) -> Redactor {
         let redactor = Redactor::default();
@@ -1034,5 +1191,54 @@ mod tests {
         redactor.guess_variable("GOOGLE", r#"{"private_key":"Value3\nValue4"}"#);
         let masked = redactor.text("Plain1 Plain2 Value1== Value2 Value3 Value4");
         assert_eq!(bare(&masked), "Plain1 Plain2 *** *** *** ***");
+    }
+
+    #[test]
+    fn masks_the_tokens_in_a_path() {
+        let text = format!("{TOKEN} https://u:pw@h/a/{TOKEN}/b?c amqp://h/a1b2c3d4e5f6a7b8c9d0\n");
+        let expected = "*** https://u:***@h/a/***/b?c amqp://h/a1b2c3d4e5f6a7b8c9d0\n";
+        assert_eq!(bare(&Redactor::default().text(&text)), expected);
+        let line = format!("posting to https://h/a/{TOKEN}\n");
+        for size in 1..line.len() {
+            let redactor = Redactor::default();
+            let (mut pending, mut output) = (Vec::new(), Vec::new());
+            for chunk in line.as_bytes().chunks(size) {
+                pending.extend(chunk);
+                output.extend(redactor.drain(&mut pending, false));
+            }
+            assert_eq!(
+                bare(str::from_utf8(&output).unwrap()),
+                "posting to https://h/a/***\n"
+            );
+        }
+    }
+
+    #[test]
+    fn a_request_in_a_history_is_masked_the_same_way_from_the_start() {
+        let redactor = Redactor::default();
+        let line = format!(r#"{{"request":"POST /a/{TOKEN}"}}"#);
+        let early = redactor.json_except(&line, &["request"]);
+        redactor.observe_field("api_key", TOKEN);
+        assert_eq!(bare(&early), r#"{"request":"POST /a/***"}"#);
+        assert_eq!(redactor.json_except(&line, &["request"]), early);
+        let saved = early.split('"').nth(3).unwrap();
+        assert!(Redactor::default().is_saved_form(saved, &format!("POST /a/{TOKEN}")));
+    }
+
+    #[test]
+    fn a_field_is_masked_unless_results_refer_to_its_value() {
+        let redactor = Redactor::default();
+        redactor.add_public("mail-worker-2");
+        for value in [
+            "Value1",
+            "key-of-M1",
+            "worker-2",
+            r#"{"a": "Value2345678"}"#,
+        ] {
+            redactor.observe_field("token", value);
+        }
+        redactor.observe_field("tenant", "Plain1");
+        let masked = redactor.text("Value1 Value2345678 key-of-M1 mail-worker-2 Plain1");
+        assert_eq!(bare(&masked), "*** *** key-of-M1 mail-worker-2 Plain1");
     }
 }

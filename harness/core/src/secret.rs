@@ -1,6 +1,9 @@
 //! Recognizes secrets that the manifest does not list, by their names and by their form.
 
 use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use regex::bytes::Regex;
 
 /// The minimum length of a value that is masked wherever it appears. A shorter value is masked only
 /// in quotes or after its name, as in `password=abc`. The same minimum applies to truncated values.
@@ -35,6 +38,20 @@ const PLAIN_KEYS: [&str; 14] = [
 /// The kinds of key that always grant access.
 const ACCESS_KEYS: [&str; 6] = ["access", "account", "api", "auth", "private", "secret"];
 
+/// The last words of the names that describe a secret, as in `secret_name`.
+const DESCRIPTIONS: [&str; 10] = [
+    "algorithm",
+    "class",
+    "field",
+    "header",
+    "id",
+    "name",
+    "state",
+    "status",
+    "type",
+    "version",
+];
+
 /// Every name that [`is_secret_name`] accepts contains one of these.
 pub(crate) const NAME_HINTS: [&str; 8] = [
     "authorization",
@@ -46,6 +63,16 @@ pub(crate) const NAME_HINTS: [&str; 8] = [
     "secret",
     "token",
 ];
+
+/// Matches any of the [`NAME_HINTS`].
+pub(crate) static HINT: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(&format!("(?i-u){}", NAME_HINTS.join("|"))).expect("the pattern is valid")
+});
+
+/// Returns whether `text` may have a secret's name. This is fast enough for every call.
+pub fn has_secret_hint(text: &str) -> bool {
+    HINT.is_match(text.as_bytes())
+}
 
 /// Splits a name such as `X-Api-Key` or `apiKey` into lowercase words.
 fn words(name: &str) -> Vec<String> {
@@ -95,6 +122,24 @@ pub(crate) fn is_secret_member(name: &str, value: &str) -> bool {
         [.., kind, last] if last == "key" && !ACCESS_KEYS.contains(&kind.as_str())
     );
     !value.is_empty() && (!may_identify || is_opaque(value))
+}
+
+/// Returns whether a column, a field of a hash or a setting holds a secret. Many of them only describe
+/// one, as `secret_name` and `password_changed` do, and their values occur elsewhere too.
+pub(crate) fn is_secret_field(name: &str, value: &str) -> bool {
+    if !has_secret_hint(name) || !is_secret_name(name) || !is_secret_member(name, value) {
+        return false;
+    }
+    let last = words(name).pop().unwrap_or_default();
+    let is_password =
+        last.ends_with("password") || ["passphrase", "passwd", "pwd"].contains(&&*last);
+    let is_date = value.split('-').take(2).map(str::len).eq([4, 2])
+        && value.starts_with(|first: char| first.is_ascii_digit());
+    let is_plain = !value.contains(char::is_alphabetic) || is_word(value) && !is_distinctive(value);
+    !DESCRIPTIONS.contains(&&*last)
+        && !["false", "true", "f", "t", "0", "1"].contains(&value)
+        && !is_date
+        && (is_password || !is_plain)
 }
 
 /// Returns whether a URL in this variable grants access by itself, as that of a webhook does.
@@ -258,8 +303,7 @@ mod tests {
                 .split(' ')
         {
             assert!(is_secret_name(name), "{name}");
-            let hints = regex::Regex::new(&NAME_HINTS.join("|")).unwrap();
-            assert!(hints.is_match(&name.to_lowercase()), "{name}");
+            assert!(has_secret_hint(name), "{name}");
         }
         for name in
             "key ROUTING_KEY Idempotency-Key PASSWORD_FILE TOKEN_URL MONKEY secrets PWD".split(' ')
@@ -308,6 +352,25 @@ mod tests {
                 .split(' ')
         {
             assert!(!is_opaque(value), "{value}");
+        }
+    }
+
+    #[test]
+    fn a_field_that_only_describes_a_secret_is_not_one() {
+        for (name, value, is_secret) in [
+            ("api_key", "Value1", true),
+            ("password", "hunter", true),
+            ("password_hash", "$2b$10$abc", true),
+            ("token", "0190b2c4-7d1e-7c3f-8a52-1b2c3d4e5f60", true),
+            ("token", "pending", false),
+            ("fencing_token", "1799406058123", false),
+            ("has_password", "true", false),
+            ("password_changed", "2027-01-08T12:00:00Z", false),
+            ("secret_name", "Production1", false),
+            ("file_key", "uploads/1.pdf", false),
+            ("idempotency_key", "a1b2c3d4e5f6g7h8i9j0k", false),
+        ] {
+            assert_eq!(is_secret_field(name, value), is_secret, "{name} {value}");
         }
     }
 }

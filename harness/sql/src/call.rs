@@ -85,6 +85,9 @@ impl ProtocolRequest for SqlRequest {
     }
 
     fn register_sensitive(&self, redactor: &Redactor) {
+        for statement in &self.statements {
+            super::sensitive::observe(statement, redactor);
+        }
         for column in redactor.names(Source::Column) {
             for statement in &self.statements {
                 for value in super::sensitive::values(statement, &column) {

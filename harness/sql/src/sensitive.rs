@@ -1,5 +1,8 @@
 //! Finds the values in a statement that belong to a sensitive column, so that they can be masked.
 
+use rehearsal_core::path_tokens::is_random;
+use rehearsal_core::redact::Redactor;
+use rehearsal_core::secret::{has_secret_hint, is_secret_name};
 use rehearsal_core::sql::{Lexer, Token};
 
 use super::{Bind, Statement};
@@ -21,7 +24,7 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     }
     let has = |keyword| tokens.iter().any(|token| token.is(keyword));
     let updates_from_rows = has("set") && (has("from") || has("using"));
-    let mut found = Vec::new();
+    let mut found: Vec<&Token<'_>> = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let rest = &tokens[at + 1..];
         // MySQL's `replace into` is an insert, but `replace(` is a function.
@@ -38,22 +41,81 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
             found.extend(if is_indirect { &tokens[..] } else { source });
         }
     }
-    let value = |token: &Token<'_>| match token {
-        Token::Parameter(number) => {
-            let index = number.parse::<usize>().ok()?.checked_sub(1)?;
-            match statement.binds.get(index)? {
-                Bind::Null => None,
-                Bind::Text(text) => Some(text.clone()),
-                // The history has the bytes as `b"…"`, and the value must be found and masked there.
-                Bind::Opaque { bytes, .. } => {
-                    let literal = format!("{bytes:?}");
-                    Some(literal.strip_prefix("b\"")?.strip_suffix('"')?.to_owned())
-                }
-            }
+    let found = found.into_iter();
+    found.filter_map(|token| value(statement, *token)).collect()
+}
+
+/// Registers the values of the columns that have a secret's name. Unlike [`values`], this takes no value
+/// that may belong to another column, because no user has asked for these masks.
+pub(super) fn observe(statement: &Statement, redactor: &Redactor) {
+    let sql = statement.sql.original();
+    let is_insert = sql
+        .trim_start()
+        .get(..6)
+        .is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
+    if !is_insert && !has_secret_hint(sql) {
+        return;
+    }
+    let tokens: Vec<Token<'_>> = Lexer::new(sql).map(|(token, _)| token).collect();
+    let register = |column: &str, source: &Token<'_>, fits: fn(&str) -> bool| {
+        if let Some(value) = value(statement, *source).filter(|value| fits(value)) {
+            redactor.observe_field(column, &value);
         }
-        token => token.content().map(Into::into),
     };
-    found.into_iter().filter_map(value).collect()
+    let insert = tokens
+        .iter()
+        .position(|token| token.is("into"))
+        .map(|at| &tokens[at + 1..]);
+    for (at, token) in tokens.iter().enumerate() {
+        if matches!(token, Token::Text { .. }) {
+            // A literal can be a JSON document.
+            register("", token, |_| true);
+        }
+        let Some(column) = token.name().filter(|name| is_secret_name(name)) else {
+            continue;
+        };
+        let assigned = match &tokens[at + 1..] {
+            [equals, rest @ ..] if equals.is_symbol("=") => expression(rest),
+            _ => &[],
+        };
+        // A subquery has the values of other columns.
+        let is_direct = !assigned.iter().any(|token| token.is("select"));
+        let inserted = insert.and_then(|insert| inserted_by_position(insert, &column));
+        let assigned = assigned.iter().filter(|_| is_direct);
+        for source in assigned.chain(inserted.into_iter().flatten()) {
+            register(&column, source, |_| true);
+        }
+    }
+    // Without a list of columns, only its form shows that a value can be a secret.
+    if let Some(insert) = insert
+        && let Some(list) = insert
+            .iter()
+            .find(|token| token.is_symbol("(") || token.is("values"))
+        && list.is("values")
+    {
+        for source in insert {
+            register("secret", source, |value| {
+                !value.contains([' ', '/']) && is_random(value)
+            });
+        }
+    }
+}
+
+/// Returns the text of a literal or a bind parameter.
+fn value(statement: &Statement, token: Token<'_>) -> Option<String> {
+    let Token::Parameter(number) = token else {
+        return token.content().map(Into::into);
+    };
+    let index = number.parse::<usize>().ok()?.checked_sub(1)?;
+    match statement.binds.get(index)? {
+        Bind::Null => None,
+        Bind::Text(text) => Some(text.clone()),
+        // The history has the bytes as `b"…"`, and the value must be found and masked there.
+        Bind::Opaque { bytes, .. } => {
+            let literal = format!("{bytes:?}");
+            Some(literal.strip_prefix("b\"")?.strip_suffix('"')?.to_owned())
+        }
+    }
 }
 
 /// Returns the tokens that can hold a value of `column`, if `tokens` starts with a use of that column.
@@ -229,6 +291,28 @@ mod tests {
             let binds = ["a", "b"].map(|text| Bind::Text(text.to_owned()));
             let statement = Statement::new(sql, binds.into());
             assert_eq!(values(&statement, "t.pin"), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn a_column_with_a_usual_name_needs_no_declaration() {
+        const SECRET: &str = "madeUp3Hd8Ys5Bp0Jf6Ru2Ge";
+        for sql in [
+            "insert into t (tenant, api_key) values ($1, $2)",
+            "insert into auth_token (tenant, \"accessToken\") values ($1, 'SECRET')",
+            "insert into t values ($1, $2)",
+            "update t set password = crypt($2) where tenant = $1",
+            "select 1 from token t where t.client_secret = $2 and tenant = $1",
+            r#"update t set settings = '{"api_key": "SECRET"}' where tenant = $1"#,
+        ] {
+            let binds = ["Tenant1", SECRET].map(|text| Bind::Text(text.to_owned()));
+            let redactor = Redactor::default();
+            observe(
+                &Statement::new(&*sql.replace("SECRET", SECRET), binds.into()),
+                &redactor,
+            );
+            assert_ne!(redactor.text(SECRET), SECRET, "{sql}");
+            assert_eq!(redactor.text("Tenant1"), "Tenant1", "{sql}");
         }
     }
 }

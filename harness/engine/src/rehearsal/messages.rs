@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use rehearsal_checker::history::{Blob, Event, Shared};
-use rehearsal_core::ids::MessageName;
+use rehearsal_core::ids::{MESSAGE_KEY_PREFIX, MessageName};
+use rehearsal_core::redact::redactor;
 use rehearsal_proxy::dependency::stub;
 use rehearsal_proxy::dependency::stub::StubContent;
 use sha2::{Digest as _, Sha256};
@@ -107,6 +108,7 @@ impl Contents {
         self.state().by_name.insert(name.clone(), stored);
         let key = key_of(name);
         let uuid = uuid_of(name);
+        redactor().add_public(&uuid);
         coordinator
             .messages()
             .declare(name, &[name.as_str(), &key, &uuid]);
@@ -146,7 +148,7 @@ impl stub::ContentSource for ContentProvider {
 /// Returns the idempotency key of a message. The key is the same each time the message is
 /// submitted.
 pub(super) fn key_of(message: &MessageName) -> String {
-    format!("key-of-{message}")
+    format!("{MESSAGE_KEY_PREFIX}{message}")
 }
 
 /// Returns the placeholder values that depend only on the message's name.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use rehearsal_core::redact::{Source, redactor};
 use rehearsal_core::state::{SCRATCH, Store, StoreKind};
+use serde_json::Value;
 
 use super::dependencies::{Dependencies, DependencyError};
 use super::error::RehearsalError;
@@ -36,6 +37,7 @@ pub(super) async fn read(
             })?;
             let is_relational =
                 |store: &&mut Store| matches!(store.kind, StoreKind::Table | StoreKind::Schema);
+            stores.iter().for_each(observe_fields);
             for store in stores.iter_mut().filter(is_relational) {
                 register_sensitive(store);
                 if has_several_databases && provided.lease.database().is_some() {
@@ -55,6 +57,7 @@ pub(super) async fn read(
         .iter()
         .filter(|store| store.kind == StoreKind::Table)
         .for_each(register_sensitive);
+    files.iter().for_each(observe_fields);
     stores.extend(files);
     Ok(stores)
 }
@@ -73,6 +76,31 @@ pub(super) fn addresses(dependencies: &Dependencies) -> Vec<(String, String)> {
     let directory = dependencies.files.scratch();
     addresses.extend(directory.map(|path| (SCRATCH.to_owned(), path.display().to_string())));
     addresses
+}
+
+/// Tells the redactor about the columns and the fields of hashes that have a secret's name. No call shows
+/// the values that a script or a trigger writes, or any in an SQLite file.
+fn observe_fields(store: &Store) {
+    for record in store.records.iter().chain(&store.removed) {
+        let text = |name: &str| record.fields.get(name).and_then(Value::as_str);
+        let observe = |name: &str, value: &Value| match value {
+            Value::String(text) => redactor().observe_field(name, text),
+            Value::Array(_) | Value::Object(_) => {
+                redactor().observe_field(name, &value.to_string())
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        };
+        if store.kind == StoreKind::Table {
+            for (column, value) in &record.fields {
+                observe(column, value);
+            }
+        } else if store.kind == StoreKind::Keys
+            && let Some(name) = text("field").or_else(|| text("key")?.rsplit(':').next())
+            && let Some(value) = record.fields.get("value")
+        {
+            observe(name, value);
+        }
+    }
 }
 
 /// Tells the redactor about the values in sensitive columns. Values that the database computed

@@ -76,12 +76,12 @@ fn files_below(root: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn is_skipped(directory: &Path) -> bool {
+pub(super) fn is_skipped(directory: &Path) -> bool {
     SKIPPED.iter().any(|name| directory.ends_with(name)) || directory.join("pyvenv.cfg").exists()
 }
 
 /// The order is fixed, because a value that two files have is named after the first.
-fn list(directory: &Path) -> BTreeSet<PathBuf> {
+pub(super) fn list(directory: &Path) -> BTreeSet<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .take(MAX_ENTRIES)

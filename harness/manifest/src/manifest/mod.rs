@@ -5,6 +5,7 @@ mod load;
 mod names;
 mod samples;
 pub(crate) mod saved;
+mod settings_files;
 pub(crate) mod versions;
 mod warnings;
 
@@ -275,8 +276,11 @@ impl Manifest {
     }
 
     /// Tells `redactor` to mask the values listed under `secrets`, and those that it can recognize in
-    /// the manifest and in the project's env files.
+    /// the manifest and in the project's env files and settings files.
     pub fn register_secrets(&self, redactor: &Redactor) {
+        for name in self.own_names() {
+            redactor.add_public(&name);
+        }
         for (source, name) in &self.secrets.0 {
             redactor.add_name(*source, name);
         }
@@ -330,19 +334,20 @@ impl Manifest {
                 }
             }
         }
-        self.register_env_files(redactor, &texts);
+        self.register_files(redactor, &texts);
         if let Some(versions) = &self.versions {
             versions.old.register_secrets(redactor);
         }
     }
 
-    /// Registers the secrets in the env files that the system may load. `texts` has the arguments and
+    /// Registers the secrets in the files that the system may load. `texts` has the arguments and
     /// the variables of its commands, which can name such a file, as in `--env-file=keys`.
-    fn register_env_files(&self, redactor: &Redactor, texts: &[String]) {
+    fn register_files(&self, redactor: &Redactor, texts: &[String]) {
         let words = texts
             .iter()
             .flat_map(|text| text.split([' ', '=', ',', ';', '"', '\'']));
-        for (name, value) in env_files::variables(&self.root, &words.collect()) {
+        let words = words.collect();
+        for (name, value) in env_files::variables(&self.root, &words) {
             // Such a file exists to hold secrets, so a value is suspect under any name.
             let is_one_word =
                 !value.contains([' ', ':', '@', ',', '{']) && !value.starts_with(['/', '.']);
@@ -350,6 +355,9 @@ impl Manifest {
                 redactor.add_name(redact::Source::Variable, &name);
             }
             self.register_variable(redactor, &name, &value);
+        }
+        for path in settings_files::find(&self.root, &words) {
+            rehearsal_core::settings::register_file(redactor, &path);
         }
     }
 
@@ -363,19 +371,25 @@ impl Manifest {
         }
     }
 
-    /// Returns whether `value` occurs in the name of the system, its directory, or a dependency,
-    /// process, stage or queue. Saved results refer to these names, so a guess must not mask them.
+    /// Returns whether `value` occurs in one of the system's [names](Self::own_names).
     fn has_name_with(&self, value: &str) -> bool {
+        let is_queue = |dependency: &Dependency| dependency.config.find_queue(value).is_some();
+        self.own_names().iter().any(|own| own.contains(value))
+            || self.dependencies.values().any(is_queue)
+    }
+
+    /// Returns the names of the system, its directory, and its dependencies, processes, stages and
+    /// queues. Saved results refer to these names, so a guess must not mask them.
+    fn own_names(&self) -> Vec<String> {
         let root = std::path::absolute(Path::new(".").join(&self.root)).unwrap_or_default();
         let dependencies = self.dependencies.keys().map(DependencyName::as_str);
-        let mut names = dependencies
+        let names = dependencies
             .chain(self.processes.keys().map(RoleName::as_str))
             .chain(self.stages.keys().map(StageName::as_str))
             .chain(self.queues().map(|(_, queue)| queue.as_str()))
             .chain([self.name.as_str()])
             .chain(root.to_str());
-        let is_queue = |dependency: &Dependency| dependency.config.find_queue(value).is_some();
-        names.any(|own| own.contains(value)) || self.dependencies.values().any(is_queue)
+        names.map(str::to_owned).collect()
     }
 
     /// Returns the value of `${root}`, which is the manifest's directory. If that path is relative,

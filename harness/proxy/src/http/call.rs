@@ -56,6 +56,7 @@ impl ProtocolRequest for HttpRequest {
     }
 
     fn register_sensitive(&self, redactor: &Redactor) {
+        redactor.observe_path(&self.path);
         redactor.observe_query(self.query.as_deref().unwrap_or_default());
         for (name, value) in self.headers.iter() {
             redactor.observe_header(name, value);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
+use rehearsal_core::redact::Redactor;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_proxy::call::{PollKind, ProtocolRequest, ProtocolResponse};
 use rehearsal_proxy::intercept::{Reply, Request};
@@ -124,6 +125,27 @@ impl ProtocolRequest for RedisRequest {
 
     fn actions(&self) -> Vec<String> {
         self.commands.iter().map(describe::command).collect()
+    }
+
+    fn register_sensitive(&self, redactor: &Redactor) {
+        for command in &self.commands {
+            let text = String::from_utf8_lossy;
+            match (&*command.name, &command.arguments[..]) {
+                // Options and IDs come before the fields of a stream entry.
+                ("HSET" | "HMSET" | "HSETNX" | "XADD", [_, fields @ ..]) => {
+                    for [field, value] in fields.as_rchunks().1 {
+                        redactor.observe_field(&text(field), &text(value));
+                    }
+                }
+                ("SET" | "SETNX" | "GETSET", [key, value, ..])
+                | ("SETEX" | "PSETEX", [key, _, value]) => {
+                    let key = text(key);
+                    redactor
+                        .observe_field(key.rsplit(':').next().unwrap_or_default(), &text(value));
+                }
+                _ => {}
+            }
+        }
     }
 
     fn payload(&self) -> Payload {

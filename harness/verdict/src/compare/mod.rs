@@ -25,7 +25,7 @@ pub(crate) use self::files::FileBookkeeping;
 pub(crate) use self::filter::{Filter, covers};
 pub use self::item::State;
 pub use self::pattern::parse_time;
-pub(crate) use self::pattern::skeleton;
+pub(crate) use self::pattern::{skeleton, with_current_masks};
 
 /// The name of the store with the requests that the system has refused in a race.
 pub const REPLIES: &str = "(replies)";

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
+use rehearsal_core::redact::{MASK_PATTERN, MIN_ID_LETTERS, redactor};
 use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::{Rfc2822, Rfc3339};
@@ -32,6 +33,9 @@ static WORD: LazyLock<Regex> = LazyLock::new(|| {
     );
     Regex::new(&word).expect("the regex is valid")
 });
+/// Matches the mask of a secret. A recording has it in place of the value, so it counts as one word.
+static MASK: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(MASK_PATTERN).expect("the regex is valid"));
 /// Matches a time as Python and Log4j write it, with a comma before the milliseconds. Without the last
 /// character, the number could be the next column of a CSV file.
 static LOG_TIME: LazyLock<Regex> = LazyLock::new(|| {
@@ -89,6 +93,8 @@ pub(super) struct Variable {
     alphabet: Alphabet,
     min_len: usize,
     max_len: usize,
+    /// Whether a sample was masked, so that the lengths are not known.
+    is_masked: bool,
     /// Variables with the same name had the same value in the fault-free runs, so they must have
     /// the same value in a test too.
     pub(super) name: Option<String>,
@@ -242,8 +248,17 @@ impl Part {
                 (has_unit && is_possible).then_some(word.end())?
             }
             Self::Variable(variable) => {
-                let longest = text.find(|c| !variable.alphabet.contains(c));
-                let longest = longest.unwrap_or(text.len()).min(variable.max_len);
+                let (longest, has_mask) = variable.alphabet.span(text);
+                let is_secret = variable.is_masked || mask_length(text).is_some();
+                if has_mask && is_secret {
+                    return Some(1..=longest);
+                }
+                if variable.is_masked {
+                    // A value that is too plain for a mask can be generated too, but a word is a placeholder.
+                    let word = text.bytes().take_while(u8::is_ascii_lowercase).count();
+                    return Some(MIN_DISTINCTIVE_LEN.max(word + 1)..=longest);
+                }
+                let longest = longest.min(variable.max_len);
                 // Zeros alone are a placeholder, such as the nil UUID.
                 let zeros = text.len() - text.trim_start_matches(['0', '-']).len();
                 let shortest = match variable.min_len {
@@ -260,7 +275,12 @@ impl Part {
     pub(super) fn loosen(&mut self) {
         match self {
             Self::Literal(_) => {}
-            Self::Variable(variable) => (variable.name, variable.min_len) = (None, 1),
+            Self::Variable(variable) => {
+                (variable.name, variable.min_len) = (None, 1);
+                if std::mem::take(&mut variable.is_masked) {
+                    variable.max_len = usize::MAX;
+                }
+            }
             Self::Time { offset, .. } => *offset = f64::NEG_INFINITY..=f64::INFINITY,
         }
     }
@@ -269,8 +289,8 @@ impl Part {
 impl Variable {
     fn unnamed(samples: &[String]) -> Self {
         let fits = |alphabet: &Alphabet| {
-            let mut chars = samples.iter().flat_map(|sample| sample.chars());
-            chars.all(|c| alphabet.contains(c))
+            let mut samples = samples.iter();
+            samples.all(|sample| alphabet.span(sample).0 == sample.len())
         };
         let is_number = samples.iter().all(|sample| sample.parse::<f64>().is_ok());
         let alphabet = [Alphabet::Number, Alphabet::Id]
@@ -287,12 +307,30 @@ impl Variable {
             alphabet,
             min_len: 1,
             max_len,
+            is_masked: samples.iter().any(|sample| MASK.is_match(sample)),
             name: None,
         }
     }
 }
 
 impl Alphabet {
+    /// Returns the length of the longest start of `text` in this alphabet, and whether a mask is part of it.
+    fn span(self, text: &str) -> (usize, bool) {
+        let mut rest = text;
+        let mut has_mask = false;
+        loop {
+            rest = rest.trim_start_matches(|c| c != '*' && self.contains(c));
+            if let Some(length) = mask_length(rest).filter(|_| self != Self::Number) {
+                has_mask = true;
+                rest = &rest[length..];
+            } else if let Some(after) = rest.strip_prefix('*').filter(|_| self.contains('*')) {
+                rest = after;
+            } else {
+                return (text.len() - rest.len(), has_mask);
+            }
+        }
+    }
+
     fn contains(self, c: char) -> bool {
         match self {
             Self::Number => c.is_ascii_digit() || ".-e".contains(c),
@@ -343,7 +381,9 @@ fn align(runs: &[Vec<&str>]) -> Vec<Vec<String>> {
     let leading: Vec<_> = (0..shortest)
         .map(|index| column(&|run| run[index].to_owned()))
         .collect();
-    let is_word = |text: &String| text.starts_with(|c: char| c.is_ascii_alphanumeric());
+    let is_word = |text: &String| {
+        text.starts_with(|c: char| c.is_ascii_alphanumeric()) || mask_length(text).is_some()
+    };
     let is_aligned = |column: &Vec<String>| is_constant(column) || column.iter().all(is_word);
     if runs.iter().all(|run| run.len() == shortest) && leading.iter().all(is_aligned) {
         return leading;
@@ -400,8 +440,11 @@ fn match_parts<'p>(parts: &'p [Part], text: &str, period: &Period) -> Option<Bin
 }
 
 /// Returns a serial number without its prefix and padding, such as `701002` for `INV0000701002`.
-/// Returns any other word unchanged.
+/// Returns a mask without its name, and any other word unchanged.
 pub(super) fn bare_id(word: &str) -> &str {
+    if mask_length(word) == Some(word.len()) {
+        return word.rsplit('#').next().unwrap_or(word);
+    }
     let digits = word.trim_start_matches(|c: char| c.is_ascii_alphabetic());
     let number = digits.trim_start_matches('0');
     if number.len() >= MIN_DISTINCTIVE_LEN && number.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -409,6 +452,12 @@ pub(super) fn bare_id(word: &str) -> &str {
     } else {
         word
     }
+}
+
+/// Returns the length of the mask at the start of `text`.
+fn mask_length(text: &str) -> Option<usize> {
+    let mask = text.starts_with("***(").then(|| MASK.find(text))??;
+    (mask.start() == 0).then(|| mask.end())
 }
 
 fn first_word(text: &str) -> Option<regex::Match<'_>> {
@@ -425,7 +474,10 @@ pub(super) fn words(mut text: &str) -> Vec<&str> {
     while let Some(first) = text.chars().next() {
         let may_be_word = first.is_ascii_alphanumeric() || matches!(first, '%' | '\\');
         let word = may_be_word.then(|| first_word(text));
-        let len = word.flatten().map_or(first.len_utf8(), |word| word.end());
+        let len = word.flatten().map(|word| word.end());
+        let len = len
+            .or_else(|| mask_length(text))
+            .unwrap_or(first.len_utf8());
         words.push(&text[..len]);
         text = &text[len..];
     }
@@ -435,9 +487,25 @@ pub(super) fn words(mut text: &str) -> Vec<&str> {
 /// Replaces each run of ID characters that looks generated with `*`.
 pub(crate) fn skeleton(text: &str) -> String {
     static ID: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(?-u)[\w-]*\d[\w-]*|[[:alpha:]]{20,}").expect("the regex is valid")
+        let id = format!(r"(?-u)[\w-]*\d[\w-]*|[[:alpha:]]{{{MIN_ID_LETTERS},}}");
+        Regex::new(&format!("({MASK_PATTERN})|{id}")).expect("the regex is valid")
     });
-    ID.replace_all(text, "*").into_owned()
+    // A mask has a digit if its value looks generated.
+    let replace = |found: &Captures<'_>| match found.get(1).map(|mask| mask.as_str()) {
+        Some(mask) if !has_digit(bare_id(mask)) => mask.to_owned(),
+        _ => "*".to_owned(),
+    };
+    ID.replace_all(text, replace).into_owned()
+}
+
+/// Returns a text of an accepted file as a run would write it now. An earlier release may have kept a secret
+/// in it, or the outline of a mask.
+pub(crate) fn with_current_masks(text: &str) -> String {
+    static OUTLINE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\*\*\*\([[:word:].*-]*#\*\)").expect("the regex is valid"));
+    redactor()
+        .stable(&OUTLINE.replace_all(text, "*"))
+        .into_owned()
 }
 
 fn has_digit(text: &str) -> bool {
@@ -507,5 +575,17 @@ mod tests {
         assert_eq!(words(&format!("[{time}]")), ["[", time, "]"]);
         assert_eq!(parse_time(time, 0.0), Some(1.25));
         assert_eq!(words(time), ["1970-01-01 00:00:01", ",", "250"]);
+    }
+
+    #[test]
+    fn a_recording_has_the_same_addresses_as_the_live_run() {
+        for secret in ["Value1", "OnlyLetters", "OnlyLettersButManyOfThem"] {
+            let redactor = rehearsal_core::redact::Redactor::default();
+            redactor.guess_variable("S3_TOKEN", secret);
+            let live = format!("chat/hooks/{secret}");
+            let address = |text: &str| redactor.stable(&skeleton(text)).into_owned();
+            assert_eq!(address(&redactor.text(&live)), address(&live));
+        }
+        assert_eq!(with_current_masks("chat/***(A_TOKEN#*)"), "chat/*");
     }
 }

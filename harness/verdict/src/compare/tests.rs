@@ -117,6 +117,29 @@ fn a_placeholder_is_not_a_generated_value() {
 }
 
 #[test]
+fn a_mask_counts_as_the_generated_value_that_it_hides() {
+    let [one, other, third] =
+        ["123456", "654321", "a1b234"].map(|hash| format!("***(token#{hash})"));
+    let plain = "9f3a1c7e02bd0011";
+    for form in ["*", "/in/*/events", "sent to * at noon"] {
+        let accepts = |values: [&str; 3]| {
+            let [one, other, actual] = values.map(|value| form.replace('*', value));
+            accepts(one, other, actual)
+        };
+        assert!(accepts([&one, &other, &third]), "{form}");
+        assert!(accepts([&one, &other, plain]), "{form}");
+        assert!(accepts([&one, plain, &third]), "{form}");
+        assert!(accepts([plain, "41c0de77a9f30022", &third]), "{form}");
+        assert!(!accepts([&one, &other, "pending"]), "{form}");
+        assert!(!accepts([&one, &one, &other]), "{form}");
+    }
+    let run = |token: &str, sent: &str| json!({"users": [{"id": 1, "token": token}], "mails": [{"id": 1, "link": sent}]});
+    let expected = expect(&[run(&one, &one), run(&other, &other)]);
+    assert_eq!(directions(&expected, &run(&third, &third)), []);
+    assert_eq!(directions(&expected, &run(&third, &one)).len(), 1);
+}
+
+#[test]
 fn compares_array_elements_beside_a_masked_one() {
     let events = |ids: &[u32]| json!(ids.iter().map(|id| json!({"id": id})).collect::<Vec<_>>());
     assert!(accepts(events(&[71]), events(&[82]), events(&[93])));

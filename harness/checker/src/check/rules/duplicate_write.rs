@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::MessageName;
+use rehearsal_core::redact::redactor;
 use rehearsal_manifest::protocol::smtp::MAIL;
 use rustc_hash::FxHashMap;
 
@@ -99,7 +100,11 @@ fn missing_writes(
                 .filter(move |write| *write < finished_at)
         };
         let is_missing = |route: &&String| {
-            !before().any(|at| routes.get(at).is_some_and(|written| written.0 == *route))
+            !before().any(|at| {
+                routes
+                    .get(at)
+                    .is_some_and(|written| redactor().is_saved_form(written.0, route))
+            })
         };
         let missing = terminal.writes.iter().filter(is_missing);
         let mut suffixes: Vec<String> = missing.map(|route| format!(" to `{route}`")).collect();

@@ -1,0 +1,2 @@
+mail:
+  password: CANARYyaml1
