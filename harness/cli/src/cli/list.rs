@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rehearsal_core::escape;
 use rehearsal_gherkin::Scenario;
 use rehearsal_run::Exit;
 use serde::Serialize;
@@ -46,6 +47,7 @@ pub(super) fn list(
         });
         let text = serde_json::to_string_pretty(&listed.collect::<Vec<_>>());
         let text = text.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
+        let text = escape::json(&text);
         writeln!(console.out, "{text}").map_err(|error| CommandError::from_output_error(&error))?;
         return Ok(Exit::Passed);
     }
@@ -66,6 +68,7 @@ pub(super) fn list(
             scenario.name,
             tags.concat()
         );
+        let line = escape::terminal(&line);
         writeln!(console.out, "{line}").map_err(|error| CommandError::from_output_error(&error))?;
     }
     console

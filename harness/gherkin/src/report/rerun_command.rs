@@ -4,6 +4,7 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rehearsal_core::escape;
 use rehearsal_run::{command_line, quote};
 
 use crate::ScenarioInfo;
@@ -14,7 +15,10 @@ pub fn test_name(path: &str, name: &str, features: &Path) -> String {
     let path = Path::new(path)
         .strip_prefix(features)
         .unwrap_or(Path::new(path));
-    format!("{}::{name}", path.with_extension("").display())
+    let path = path.with_extension("");
+    let [path, name] =
+        [&*path.to_string_lossy(), name].map(|text| escape::terminal(text).into_owned());
+    format!("{path}::{name}")
 }
 
 /// The form of the command that reruns a scenario.

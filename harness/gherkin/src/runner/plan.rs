@@ -302,14 +302,16 @@ fn with_suggestions<W>(
 }
 
 fn info(id: ScenarioId, scenario: &Scenario, seed: u64) -> ScenarioInfo {
+    // Every report takes its names from here, and some go to a terminal or a CI log.
+    let plain = |text: &String| rehearsal_core::escape::terminal(text).into_owned();
     ScenarioInfo {
         id,
-        path: scenario.text.path.clone(),
-        feature: scenario.feature.clone(),
-        rule: scenario.rule.clone(),
-        name: scenario.name.clone(),
+        path: plain(&scenario.text.path),
+        feature: plain(&scenario.feature),
+        rule: scenario.rule.as_ref().map(plain),
+        name: plain(&scenario.name),
         line: scenario.line,
-        tags: scenario.tags.clone(),
+        tags: scenario.tags.iter().map(plain).collect(),
         seed: scenario_seed(seed, &scenario.feature, &scenario.name),
         repetition: None,
         cell: None,
