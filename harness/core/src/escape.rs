@@ -46,11 +46,11 @@ pub fn terminal(text: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
-/// Like [`terminal`], for the text of a JSON document. Its strings keep their values.
+/// Like [`terminal`], for JSON text. Its strings keep their values.
 pub fn json(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, character) in text.char_indices() {
-        // No line of such a document starts with `::`.
+        // No line of such a text starts with `::`.
         if is_unsafe(character)
             || CI_MARKERS
                 .iter()

@@ -1,6 +1,6 @@
 //! Finds the tokens in the path of a URL. The path of a webhook is all that its callers need.
 //!
-//! A token cannot be told from a random ID, so both count. A name such as `batchUpdateDocuments` must not,
+//! A token cannot be told from a random ID, so both count. A name such as `batchUpdateCustomers` must not,
 //! because it identifies a route in findings.
 
 use std::ops::Range;
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn leaves_names_and_plain_ids_alone() {
         for url in [
-            "/v1/documents:batchUpdateDocuments",
+            "/v1/customers:batchUpdateCustomers",
             "/getCustomerSubscriptionsById",
             "/webhooks/subscriptionCancelled",
             "/orders/0190b2c4-7d1e-7c3f-8a52-1b2c3d4e5f60",

@@ -342,7 +342,7 @@ impl Redactor {
     }
 
     /// Registers the value of a column or of a field of a hash, if its name is that of a secret. The value
-    /// may be a JSON document that has secret members.
+    /// may be JSON that has secret members.
     pub fn observe_field(&self, name: &str, value: &str) {
         if value.starts_with(['{', '[']) {
             self.observe_body(value.as_bytes());

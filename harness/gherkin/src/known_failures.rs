@@ -5,16 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use rehearsal_core::escape;
+use rehearsal_core::format::Version;
 use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile, scalar};
 use serde::Deserialize;
 
 use crate::{Evidence, RunResult, ScenarioInfo, ScenarioOutcome, Warning};
 
+/// The version of the accepted file's format.
+const VERSION: u32 = 1;
+
 /// The failures that a team has accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KnownFailures {
+    #[serde(default)]
+    version: Version<VERSION>,
     scenarios: Vec<Entry>,
 }
 
@@ -62,7 +69,9 @@ impl Entry {
     }
 
     fn is_for(&self, other: &Self) -> bool {
-        (&self.file, &self.scenario) == (&other.file, &other.scenario)
+        // A run has escaped its names, which a file need not have.
+        let is_same = |one: &str, two: &str| escape::terminal(one) == escape::terminal(two);
+        is_same(&self.file, &other.file) && is_same(&self.scenario, &other.scenario)
     }
 
     /// Says how `actual` differs from this entry, if it does. A total that the entry does not list
@@ -223,13 +232,16 @@ impl KnownFailures {
 
 impl AcceptedFile for KnownFailures {
     const DEFAULT_FILE: &'static str = "rehearsal-accepted.yaml";
+    const VERSION: u32 = VERSION;
 
     fn to_yaml(&self) -> String {
-        let mut text =
+        let mut text = format!(
             "# The failures that `rehearse --check` accepts. You can add a `reason` to each one.\n\
             # `rehearse --accept` rewrites this file, and keeps the reasons but not comments.\n\n\
-            scenarios:"
-                .to_owned();
+            version: {}\n\n\
+            scenarios:",
+            self.version
+        );
         if self.scenarios.is_empty() {
             text += " []\n";
         }

@@ -93,6 +93,9 @@ impl Store {
                 let stem = path.file_stem().unwrap_or_default().to_string_lossy();
                 if stem.trim_end_matches(|c: char| c.is_ascii_digit()) == prefix {
                     let origin = Sample::read(&path).map(|old| Some(old.origin));
+                    if let Err(error @ sample::SampleError::Newer { .. }) = origin {
+                        return Err(error.into());
+                    }
                     numbers.extend(stem[prefix.len()..].parse::<usize>().ok().zip(origin.ok()));
                     fs::remove_file(&path).map_err(HarvestError::at(&path))?;
                 }

@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use rehearsal_core::format::{self, NewerFormat};
 use rehearsal_core::rows::Tables;
 use rehearsal_core::state::is_file_address;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ pub const ID: &str = "${message.uuid}";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sample {
+    #[serde(default = "first_version")]
     pub version: u32,
     /// The name of the job that the message is, or that the request enqueues.
     pub job: Option<String>,
@@ -128,11 +130,16 @@ impl TryFrom<Encoded> for Content {
 
 /// A sample that cannot be read, or that does not fit the manifest.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
-#[error("invalid sample {}: {reason}", path.display())]
-#[diagnostic(help("correct or remove the file (see docs/reference/samples.md)"))]
-pub struct SampleError {
-    pub path: PathBuf,
-    pub reason: String,
+pub enum SampleError {
+    #[error("invalid sample {}: {reason}", path.display())]
+    #[diagnostic(help("correct or remove the file (see docs/reference/samples.md)"))]
+    Invalid { path: PathBuf, reason: String },
+    #[error("cannot read {}: {format}", path.display())]
+    Newer { path: PathBuf, format: NewerFormat },
+}
+
+fn first_version() -> u32 {
+    format::FIRST
 }
 
 impl Sample {
@@ -141,12 +148,16 @@ impl Sample {
     /// # Errors
     /// If the file cannot be read or is invalid.
     pub fn read(path: &Path) -> Result<Self, SampleError> {
-        let text = fs::read_to_string(path).map_err(|error| error.to_string());
-        text.and_then(|text| Self::parse(&text))
-            .map_err(|reason| SampleError {
-                path: path.to_owned(),
-                reason,
-            })
+        let invalid = |reason| SampleError::Invalid {
+            path: path.to_owned(),
+            reason,
+        };
+        let text = fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
+        format::check_json(&text, VERSION).map_err(|format| SampleError::Newer {
+            path: path.to_owned(),
+            format,
+        })?;
+        Self::parse(&text).map_err(invalid)
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -256,8 +267,8 @@ mod tests {
     }
 
     #[test]
-    fn needs_a_version_and_an_input() {
+    fn needs_an_input_but_no_version() {
         assert!(Sample::parse(r#"{"version": 1}"#).is_err());
-        assert!(Sample::parse(r#"{"message": {"queue": "a/b", "body": ""}}"#).is_err());
+        assert!(Sample::parse(r#"{"message": {"queue": "a/b", "body": ""}}"#).is_ok());
     }
 }

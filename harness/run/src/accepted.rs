@@ -4,15 +4,23 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use rehearsal_core::format::{self, Head, NewerFormat};
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+/// The file in a run's directory that describes the run.
+pub(crate) const SHARD_FILE: &str = "shard.json";
+/// The version in [`SHARD_FILE`]. It is also that of the run's other files that have none of their own.
+pub(crate) const RUN_VERSION: u32 = 1;
+
 /// The contents of an accepted file.
 pub trait AcceptedFile: Default + DeserializeOwned {
     /// The default path, relative to the manifest's directory.
     const DEFAULT_FILE: &'static str;
+    /// The version of the format, which the file has as a [`format::Version`].
+    const VERSION: u32;
 
     /// Returns the text of the file.
     fn to_yaml(&self) -> String;
@@ -28,10 +36,11 @@ pub enum AcceptedFileError {
     Unreadable(FileError),
     #[error("{} is not a valid accepted file for this command: {cause}", .path.display())]
     #[diagnostic(help(
-        "correct that line; if an older version or another command wrote the file, move it away \
-         and run `--accept` again"
+        "correct that line; if another command wrote the file, pass a different one"
     ))]
     Invalid { path: PathBuf, cause: String },
+    #[error("cannot read {}: {format}", .path.display())]
+    Newer { path: PathBuf, format: NewerFormat },
 }
 
 /// Reads an accepted file.
@@ -40,12 +49,14 @@ pub enum AcceptedFileError {
 /// Fails if the file cannot be read or has the wrong format. The error then names the line.
 pub fn read_accepted<T: AcceptedFile>(path: &Path) -> Result<T, AcceptedFileError> {
     let text = fs::read_to_string(path).map_err(|error| FileError::new("read", path, error));
-    parse(&text.map_err(AcceptedFileError::Unreadable)?).map_err(|cause| {
-        AcceptedFileError::Invalid {
-            path: path.to_owned(),
-            cause,
-        }
-    })
+    let text = text.map_err(AcceptedFileError::Unreadable)?;
+    let path = path.to_owned();
+    if let Ok(head) = parse::<Head>(&text)
+        && let Err(format) = head.check(T::VERSION)
+    {
+        return Err(AcceptedFileError::Newer { path, format });
+    }
+    parse(&text).map_err(|cause| AcceptedFileError::Invalid { path, cause })
 }
 
 /// Parses the text of an accepted file.
@@ -92,7 +103,14 @@ impl FileError {
     }
 }
 
+/// Reads a file in a run's directory.
+///
+/// # Errors
+/// If the file cannot be read or is invalid, or if a newer release has written the run.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
+    let shard = path.with_file_name(SHARD_FILE);
+    format::check_json(&fs::read_to_string(&shard).unwrap_or_default(), RUN_VERSION)
+        .map_err(|newer| FileError::new("read", &shard, io::Error::other(newer)))?;
     let text = fs::read(path).map_err(|error| FileError::new("read", path, error))?;
     serde_json::from_slice(&text).map_err(|error| FileError::new("read", path, error))
 }

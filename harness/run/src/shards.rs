@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::{fs, io};
 
+use rehearsal_core::format::Version;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::text::hex;
 use rehearsal_manifest::Manifest;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::accepted::{FileError, read_json, replace_json};
+use crate::accepted::{FileError, RUN_VERSION, SHARD_FILE as FILE, read_json, replace_json};
 use crate::origin::find_commit;
 
-const FILE: &str = "shard.json";
 pub const SUMMARY: &str = "summary.json";
 /// An empty file that marks a shard whose results `rehearse merge` has copied.
 const MERGED: &str = "merged";
@@ -71,6 +71,8 @@ pub enum Command {
 /// The contents of `shard.json`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ShardFile {
+    #[serde(default)]
+    version: Version<RUN_VERSION>,
     command: Command,
     system: String,
     /// A digest of the full list of scenarios, tests or mutants, before it is divided into shards.
@@ -120,6 +122,7 @@ impl ShardFile {
     /// Describes a shard that is about to start. A run without `--shard` counts as shard 1/1.
     pub fn new(command: Command, system: &str, shard: Option<Shard>) -> Self {
         Self {
+            version: Version,
             command,
             system: system.to_owned(),
             work: None,

@@ -68,7 +68,7 @@ pub(super) fn observe(statement: &Statement, redactor: &Redactor) {
         .map(|at| &tokens[at + 1..]);
     for (at, token) in tokens.iter().enumerate() {
         if matches!(token, Token::Text { .. }) {
-            // A literal can be a JSON document.
+            // A literal can be JSON.
             register("", token, |_| true);
         }
         let Some(column) = token.name().filter(|name| is_secret_name(name)) else {

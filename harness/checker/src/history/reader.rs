@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
+use rehearsal_core::format::{self, NewerFormat};
 use rehearsal_core::text::hex;
 use sha2::{Digest as _, Sha256};
 
@@ -40,6 +41,9 @@ pub enum ReadHistoryError {
          {SCHEMA}; use the version that wrote the file"
     )]
     Schema { path: PathBuf, found: u32 },
+    /// The file is from a later release.
+    #[error("cannot read {path}: {format}")]
+    Newer { path: PathBuf, format: NewerFormat },
     /// A call refers to an [`Event::Kind`] entry that does not exist.
     #[error(
         "{path}:{line}: invalid history entry: unknown call type; the file may have been edited \
@@ -145,10 +149,7 @@ fn parse_lines(
         let content = content.as_str();
         let mut entry: Entry =
             serde_json::from_str(content).map_err(|source| match schema_of(content) {
-                Some(found) if line == 1 && found != SCHEMA => ReadHistoryError::Schema {
-                    path: path.to_owned(),
-                    found,
-                },
+                Some(found) if line == 1 && found != SCHEMA => schema_error(path, found),
                 _ => ReadHistoryError::Line {
                     path: path.to_owned(),
                     line,
@@ -193,13 +194,18 @@ fn parse_lines(
 fn check_header(path: &Path, entry: &Entry) -> Result<(), ReadHistoryError> {
     match &entry.event {
         Event::Began { schema: SCHEMA, .. } => Ok(()),
-        Event::Began { schema, .. } => Err(ReadHistoryError::Schema {
-            path: path.to_owned(),
-            found: *schema,
-        }),
+        Event::Began { schema, .. } => Err(schema_error(path, *schema)),
         _ => Err(ReadHistoryError::MissingHeader {
             path: path.to_owned(),
         }),
+    }
+}
+
+fn schema_error(path: &Path, found: u32) -> ReadHistoryError {
+    let path = path.to_owned();
+    match format::check(found.into(), SCHEMA) {
+        Ok(()) => ReadHistoryError::Schema { path, found },
+        Err(format) => ReadHistoryError::Newer { path, format },
     }
 }
 
@@ -277,10 +283,7 @@ mod tests {
             r#"{"schema":9,"new":"format"}"#.to_owned(),
         ] {
             let read = read_text(&began);
-            assert!(matches!(
-                read,
-                Err(ReadHistoryError::Schema { found: 9, .. })
-            ));
+            assert!(matches!(read, Err(ReadHistoryError::Newer { .. })));
         }
     }
 

@@ -220,9 +220,15 @@ struct PreparedRun<'a> {
 }
 
 impl PreparedRun<'_> {
-    /// Returns the request that runs a few tests of each new finding again, if there is any.
-    fn repeat_of(self, exploration: &Exploration) -> Option<Request> {
+    /// Returns the request for one more `round` of the tests that the gate wants to see again, if there are any.
+    fn repeat_of(
+        self,
+        exploration: &Exploration,
+        repeated: &[Outcome],
+        round: u32,
+    ) -> Option<Request> {
         let suspects = self.accepted?.suspects(&GatedRun {
+            repeated,
             denies_warnings: self.denies_warnings,
             ..GatedRun::new(&exploration.plan, &exploration.outcomes, self.request)
         });
@@ -234,7 +240,10 @@ impl PreparedRun<'_> {
         (!suspects.is_empty() && !exploration.interrupted).then(|| Request {
             only: suspects.iter().map(TestCase::key).collect(),
             job_names: samples.into_iter().flatten().collect(),
-            directory: self.request.directory.join(REPEAT_DIRECTORY),
+            directory: self.request.directory.join(match round {
+                1 => REPEAT_DIRECTORY.to_owned(),
+                _ => format!("{REPEAT_DIRECTORY}-{round}"),
+            }),
             shard: None,
             pairs: None,
             until: None,
@@ -278,25 +287,36 @@ fn run_tests(
         })
         .map_err(|error| to_gate_error(&error, sql, prepared.accepted.is_some()))?;
         printer.set_bar(None);
-        let Some(repeat) = prepared.repeat_of(&exploration) else {
-            return Ok((exploration, Vec::new()));
-        };
-        let count = plural(repeat.only.len(), "test");
-        console.print(&format!(
-            "repeating {count} with new damage, after fresh control runs\n"
-        ));
-        // Without a second result, the first one stands.
-        let repeated = std::fs::create_dir(&repeat.directory).ok().and_then(|()| {
-            run(
-                environment,
-                &repeat,
-                &Outcomes::new(),
-                &interrupt,
-                &mut |_| {},
-            )
-            .ok()
-        });
-        Ok((exploration, repeated.map_or_default(|again| again.outcomes)))
+        let mut repeated = Vec::new();
+        for round in 1.. {
+            let Some(repeat) = prepared.repeat_of(&exploration, &repeated, round) else {
+                break;
+            };
+            if round == 1 {
+                let count = plural(repeat.only.len(), "test");
+                console.print(&format!(
+                    "repeating {count} with new damage, after fresh control runs\n"
+                ));
+            }
+            // Without a further result, the earlier ones stand.
+            let again = std::fs::create_dir(&repeat.directory).ok().and_then(|()| {
+                run(
+                    environment,
+                    &repeat,
+                    &Outcomes::new(),
+                    &interrupt,
+                    &mut |_| {},
+                )
+                .ok()
+            });
+            let outcomes = again.map_or_default(|again| again.outcomes);
+            let is_complete = outcomes.len() >= repeat.only.len();
+            repeated.extend(outcomes);
+            if !is_complete {
+                break;
+            }
+        }
+        Ok((exploration, repeated))
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
 }
@@ -506,6 +526,8 @@ fn print_verdict(
         let [unchecked, untested, fixed] = [Status::Unchecked, Status::Untested, Status::Fixed]
             .map(|status| gate.with_status(status).count());
         counts = vec![format!("{new} new, {known} known, {fixed} fixed")];
+        let gone = gate.with_status(Status::Gone).count();
+        counts.extend((gone > 0).then(|| format!("{gone} {}", Status::Gone)));
         counts.extend((flaky > 0).then(|| format!("{flaky} {}", Status::NotRepeated)));
         counts.extend((unchecked > 0).then(|| format!("{unchecked} {}", Status::Unchecked)));
         counts.extend((untested > 0).then(|| format!("{untested} {}", Status::Untested)));

@@ -12,7 +12,15 @@ use rehearsal_run::Exit;
 use crate::reference::{harness_path, kebab_case, members};
 
 /// The constants that hold the version of a format.
-const VERSIONS: [(&str, &str); 3] = [
+const VERSIONS: [(&str, &str); 11] = [
+    ("manifest/src/sample.rs", "VERSION"),
+    ("gherkin/src/known_failures.rs", "VERSION"),
+    ("verdict/src/report/gate.rs", "VERSION"),
+    ("verdict/src/rollout/report.rs", "VERSION"),
+    ("mutate/src/accepted.rs", "VERSION"),
+    ("verdict/src/recording/mod.rs", "VERSION"),
+    ("verdict/src/rollout/recording.rs", "VERSION"),
+    ("run/src/accepted.rs", "RUN_VERSION"),
     ("manifest/src/manifest/load.rs", "VERSION"),
     ("gherkin/src/report/summary.rs", "VERSION"),
     ("checker/src/history/event.rs", "SCHEMA"),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_core::format::{self, NewerFormat};
 use rehearsal_core::ids::RunId;
 use rehearsal_core::redact::printable;
 use rehearsal_run::finding::{Fact, FindingReport, JobReport};
@@ -35,6 +36,8 @@ pub enum LoadRunError {
     #[error("{path} uses unsupported format version {found} (expected {known})", path = .path.display(), known = super::summary::VERSION)]
     #[diagnostic(help("use the version of rehearse that wrote this file"))]
     Version { path: PathBuf, found: u32 },
+    #[error("cannot read {path}: {format}", path = .path.display())]
+    Newer { path: PathBuf, format: NewerFormat },
 }
 
 /// A run loaded from its directory.
@@ -109,7 +112,18 @@ impl RecordedResults {
             .flat_map(FindingReport::texts_mut)
             .for_each(sanitize);
         for (info, outcome) in &mut result.scenarios {
-            let ScenarioInfo { name, cell, .. } = Arc::make_mut(info);
+            let ScenarioInfo {
+                name,
+                cell,
+                path,
+                feature,
+                rule,
+                tags,
+                ..
+            } = Arc::make_mut(info);
+            for text in [path, feature].into_iter().chain(rule).chain(tags) {
+                *text = rehearsal_core::escape::terminal(text).into_owned();
+            }
             let point = cell.iter_mut().map(|cell| &mut cell.point);
             point.chain([name]).for_each(sanitize);
             Arc::make_mut(outcome).sanitize();
@@ -135,6 +149,9 @@ impl RecordedResults {
             path: path.clone(),
             source,
         };
+        if let Err(format) = format::check_json(&text, super::summary::VERSION) {
+            return Err(LoadRunError::Newer { path, format });
+        }
         let Version { version } = serde_json::from_str(&text).map_err(to_load_error)?;
         if version != super::summary::VERSION {
             return Err(LoadRunError::Version {

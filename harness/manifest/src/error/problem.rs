@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use rehearsal_core::duration::DurationError;
+use rehearsal_core::format::NewerFormat;
 
 use super::help;
 use super::tls::TlsOptionError;
@@ -77,6 +78,9 @@ pub enum ManifestErrorKind {
     #[error("unsupported manifest version `{0}`")]
     #[diagnostic(help("use `version: 1`"))]
     Version(String),
+    #[error("{0}")]
+    #[diagnostic(help("install the latest release, as docs/installation.md describes"))]
+    Newer(NewerFormat),
     #[error("unknown key `{key}` in {table}")]
     #[diagnostic(help("{}", help::suggest(nearest.as_deref(), known, "expected one of")))]
     UnknownKey {

@@ -333,7 +333,14 @@ fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
     {
         // Stop here. A different format version may have different keys, so any further errors
         // would be misleading.
-        return cx.fail(node.span, ManifestErrorKind::Version(written.to_owned()));
+        let versions = written.parse().ok().zip(VERSION.parse().ok());
+        let newer =
+            versions.and_then(|(found, known)| rehearsal_core::format::check(found, known).err());
+        let unknown = || ManifestErrorKind::Version(written.to_owned());
+        return cx.fail(
+            node.span,
+            newer.map_or_else(unknown, ManifestErrorKind::Newer),
+        );
     }
     if !matches!(file.value, Value::Table(_)) {
         return cx.fail(file.span, ManifestErrorKind::RootType(file.kind()));

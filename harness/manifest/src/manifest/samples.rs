@@ -12,7 +12,7 @@ use crate::sections::messages::SubmitSample;
 
 pub(super) fn read_all(manifest: &Manifest) -> Result<Vec<SubmitSample>, SampleError> {
     let path = manifest.root.join(sample::DIRECTORY);
-    let paths = sample::list(&path).map_err(|error| SampleError {
+    let paths = sample::list(&path).map_err(|error| SampleError::Invalid {
         path,
         reason: error.to_string(),
     })?;
@@ -42,7 +42,7 @@ pub(super) fn check(
             .get(role)
             .is_some_and(|process| process.listens)
     {
-        return Err(SampleError {
+        return Err(SampleError::Invalid {
             path,
             reason: format!("the manifest has no process `{role}` that listens"),
         });
@@ -52,7 +52,7 @@ pub(super) fn check(
             .queues()
             .any(|(owner, queue)| message.queue == format!("{owner}/{queue}"))
     {
-        return Err(SampleError {
+        return Err(SampleError::Invalid {
             path,
             reason: format!("the manifest has no queue `{}`", message.queue),
         });

@@ -10,7 +10,9 @@ pub mod test;
 use std::collections::BTreeSet;
 
 use rehearsal_core::evidence::{FileAccess, interned, is_default};
+use rehearsal_core::format::{self, NewerFormat, Version};
 use rehearsal_manifest::{Manifest, SavedManifest};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use self::control::{FirstControls, FurtherControls};
@@ -28,7 +30,8 @@ const VERSION: u32 = 1;
 /// Everything that the runs of one exploration have shown.
 #[derive(Serialize, Deserialize)]
 pub struct Recording {
-    version: u32,
+    #[serde(default)]
+    version: Version<VERSION>,
     pub manifest: SavedManifest,
     pub request: Request,
     pub first: FirstControls,
@@ -53,9 +56,9 @@ pub struct Recording {
 /// A text that this version of the harness cannot read as a [`Recording`].
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
-    #[error("it has version {0} of the format, and this program reads version {VERSION}")]
-    Version(u32),
-    #[error("it is damaged, or was written by another version of this program: {0}")]
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
+    #[error("it is damaged: {0}")]
     Json(#[from] serde_json::Error),
 }
 
@@ -63,7 +66,7 @@ impl Recording {
     /// Begins the recording of an exploration whose first control runs are over.
     pub fn new(manifest: &Manifest, request: &Request, first: FirstControls) -> Self {
         Self {
-            version: VERSION,
+            version: Version,
             manifest: manifest.saved().clone(),
             request: request.clone(),
             first,
@@ -165,22 +168,16 @@ impl Recording {
     /// Reads the result of [`Self::to_json`].
     ///
     /// # Errors
-    /// If `json` is not a recording of this version.
+    /// If `json` is damaged, or is from a newer release.
     pub fn from_json(json: &str) -> Result<Self, FormatError> {
-        #[derive(Deserialize)]
-        struct Head {
-            version: u32,
-        }
-        let recording = interned::scope(|| serde_json::from_str::<Self>(json));
-        let version = match &recording {
-            Ok(recording) => recording.version,
-            Err(_) => serde_json::from_str::<Head>(json)?.version,
-        };
-        if version != VERSION {
-            return Err(FormatError::Version(version));
-        }
-        Ok(recording?)
+        parse(json, VERSION)
     }
+}
+
+/// Reads a recording whose format has at most this `version`.
+pub(crate) fn parse<T: DeserializeOwned>(json: &str, version: u32) -> Result<T, FormatError> {
+    format::check_json(json, version)?;
+    Ok(interned::scope(|| serde_json::from_str(json))?)
 }
 
 #[cfg(test)]
@@ -190,7 +187,7 @@ mod tests {
     #[test]
     fn another_version_is_told_apart_from_damage() {
         let error = |json| Recording::from_json(json).err().unwrap();
-        assert!(matches!(error(r#"{"version":0}"#), FormatError::Version(0)));
+        assert!(matches!(error(r#"{"version":2}"#), FormatError::Newer(_)));
         assert!(matches!(error(r#"{"version":1}"#), FormatError::Json(_)));
         assert!(matches!(error("<html>"), FormatError::Json(_)));
     }

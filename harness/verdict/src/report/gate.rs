@@ -1,22 +1,30 @@
 //! The release gate of `rehearse explore`. `--accept` saves the findings, and `--check` compares
 //! new findings with the saved ones.
 //!
-//! An entry names a job, its damage and the classes of faults that cause it. It has no calls, counts or
-//! sample numbers, because those change with timing and with harmless edits.
+//! An entry names a job, its damage, the classes of faults that cause it, and its amount under each fault. It
+//! has no calls or sample numbers, because those change with harmless edits.
 //!
-//! The gate fails if damage is new. It also fails if the exploration can see less than before, because a
-//! bug could then hide in the part that it no longer sees.
+//! The gate fails if damage is new or has grown. It also fails if the exploration can see less than before,
+//! because a bug could then hide in the part that it no longer sees.
+
+mod amount;
+mod renames;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
+use rehearsal_core::format::Version;
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::sample::{action_of, is_sample};
 use rehearsal_run::accepted::{AcceptedFile, scalar};
 use serde::Deserialize;
 
-use crate::compare::covers;
+use self::amount::{Amount, Excess};
+use self::renames::{Action, addresses, job_name, split_job};
+use crate::compare::{covers, with_current_masks};
 use crate::judge::damage::{Damaged, Trigger, damage};
 use crate::model::effects::{Effect, Fate, updates};
 use crate::model::fault_kind::{FaultClass, FaultKind};
@@ -26,6 +34,9 @@ use crate::model::point::TestCase;
 use crate::model::request::Request;
 use crate::plan::TestPlan;
 use crate::report::finding::{Finding, Piece, findings};
+
+/// The version of the accepted file's format.
+const VERSION: u32 = 1;
 
 /// New damage is run again in at most this many of its tests.
 const MAX_REPEATS: usize = 3;
@@ -38,6 +49,8 @@ type Found = BTreeMap<Harm, BTreeMap<Faults, BTreeSet<usize>>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AcceptedFindings {
+    #[serde(default)]
+    version: Version<VERSION>,
     findings: Vec<Entry>,
     /// The faults that were tested, by process.
     tested: BTreeMap<String, BTreeSet<Trigger>>,
@@ -58,6 +71,12 @@ struct Entry {
     state: Damaged,
     damage: Mark,
     faults: BTreeSet<Faults>,
+    /// The single faults that caused the damage, each with its largest amount.
+    #[serde(default)]
+    amounts: BTreeMap<Trigger, Amount>,
+    /// The number of samples that showed the damage.
+    #[serde(default)]
+    samples: usize,
     /// Why the team accepts the finding. Only people write and read it.
     #[serde(default)]
     reason: Option<String>,
@@ -79,6 +98,13 @@ impl Harm {
             damage: piece.key.kind,
         }
     }
+
+    /// Returns how much of this harm the test of `outcome` has done.
+    fn amount_in(&self, outcome: &Outcome) -> u32 {
+        let mut damage = damage(outcome);
+        damage.retain(|key, _| key.state == self.state && key.kind == self.damage);
+        damage.into_values().sum()
+    }
 }
 
 impl fmt::Display for Harm {
@@ -94,6 +120,12 @@ impl Entry {
             state: self.state.clone(),
             damage: self.damage,
         }
+    }
+
+    /// Returns the faults of `class` that are known to have caused the damage.
+    fn causes(&self, class: Faults) -> impl Iterator<Item = Trigger> {
+        let causes = self.amounts.keys().copied();
+        causes.filter(move |trigger| trigger.class() == class)
     }
 
     /// Returns whether `harm` may be this entry after its state or its job was renamed.
@@ -215,16 +247,121 @@ impl<'a> GatedRun<'a> {
     /// Returns whether the first few of `tests` have run again, and none has done `harm` then.
     fn has_refuted(&self, harm: &Harm, tests: &BTreeSet<usize>) -> bool {
         tests.iter().take(MAX_REPEATS).all(|index| {
-            let key = self.outcomes[*index].test.key();
-            let again = self
-                .repeated
-                .iter()
-                .find(|outcome| outcome.test.key() == key);
-            again.is_some_and(|again| {
-                let has_verdict = again.mark == Mark::Survived || again.mark.is_failure();
-                has_verdict && damage(again).keys().all(|key| key.state != harm.state)
+            self.repeats_of(*index).next().is_some_and(|again| {
+                has_verdict(again) && damage(again).keys().all(|key| key.state != harm.state)
             })
         })
+    }
+
+    /// Returns whether all tests of `trigger` in `job` have run, and each has a verdict.
+    fn has_finished(&self, job: &str, trigger: Trigger) -> bool {
+        let tests = self.plan.tests.iter();
+        let mut tests: Vec<_> = tests
+            .filter(|test| self.plan.flow_of(test).job_at(test) == job)
+            .collect();
+        // Several processes can run one job.
+        let calls = self.plan.flows.iter().flat_map(|flow| &flow.calls);
+        let mut takers =
+            calls.filter(|call| call.kind.is_delivery() && call.job.as_deref() == Some(job));
+        let is_selected = tests
+            .iter()
+            .any(|test| self.selects(test.site.owner(), trigger))
+            && takers.all(|call| self.selects(call.process.as_str(), trigger))
+            && self.selects_job(job);
+        tests.retain(|test| Trigger::of(test) == trigger);
+        let outcomes = self
+            .outcomes
+            .iter()
+            .filter(|outcome| tests.contains(&&outcome.test));
+        let marks: Vec<Mark> = outcomes.map(|outcome| outcome.mark).collect();
+        is_selected
+            && marks.len() == tests.len()
+            && !marks
+                .iter()
+                .any(|mark| matches!(mark, Mark::Error | Mark::Inconclusive))
+            && (can_be_ruled_out(trigger.fault.class())
+                || marks.iter().any(|mark| *mark != Mark::Unreached))
+    }
+
+    /// Returns the amounts of `harm` in those of `tests` that have one fault, each with its test.
+    fn amounts(
+        &self,
+        harm: &Harm,
+        tests: &BTreeSet<usize>,
+    ) -> BTreeMap<Trigger, Vec<(u32, usize)>> {
+        let mut amounts: BTreeMap<Trigger, Vec<_>> = BTreeMap::new();
+        for index in tests {
+            let outcome = &self.outcomes[*index];
+            if outcome.test.then.is_none() {
+                // If the fault hits every attempt, the amount depends on how fast the system retries.
+                let is_steady = !outcome.test.is_persistent() && harm.damage.is_failure();
+                let own = amounts.entry(Trigger::of(&outcome.test)).or_default();
+                own.extend(is_steady.then(|| (harm.amount_in(outcome), *index)));
+            }
+        }
+        amounts
+    }
+
+    /// Returns the sample that the test with this index submits, if it submits one.
+    fn sample_of(&self, outcome: usize) -> Option<&str> {
+        let kind = self.outcomes[outcome].test.kind.as_deref();
+        kind.filter(|kind| is_sample(kind))
+    }
+
+    /// Counts the samples that show a harm, given its tests.
+    fn count_samples(&self, tests: &BTreeMap<Faults, BTreeSet<usize>>) -> usize {
+        let samples = tests
+            .values()
+            .flatten()
+            .filter_map(|index| self.sample_of(*index));
+        samples.collect::<BTreeSet<_>>().len()
+    }
+
+    /// Returns the worst test of each fault under which `harm` exceeds the amounts of `entry`.
+    fn excesses(&self, entry: &Entry, harm: &Harm, found: &Found) -> BTreeMap<Trigger, Excess> {
+        let tests = found[harm].values().flatten().copied().collect();
+        let added = self
+            .count_samples(&found[harm])
+            .saturating_sub(entry.samples);
+        let mut excesses = BTreeMap::new();
+        for (trigger, mut amounts) in self.amounts(harm, &tests) {
+            // A new sample can have a larger batch. Harvests renumber the samples, so any may be the new one.
+            amounts.sort_by_key(|(amount, _)| std::cmp::Reverse(*amount));
+            let samples = amounts
+                .iter()
+                .filter_map(|(_, index)| self.sample_of(*index));
+            let samples: indexmap::IndexSet<&str> = samples.collect();
+            let worst = amounts.iter().find(|(_, index)| {
+                let rank = self
+                    .sample_of(*index)
+                    .and_then(|sample| samples.get_index_of(sample));
+                rank.is_none_or(|rank| rank >= added)
+            });
+            if let Some(&(found, outcome)) = worst
+                && let Some(&Amount::UpTo(accepted)) = entry.amounts.get(&trigger)
+                && found > accepted
+            {
+                let repeats = self.repeats_of(outcome).filter(|again| has_verdict(again));
+                let repeats = repeats.map(|again| harm.amount_in(again)).collect();
+                excesses.insert(
+                    trigger,
+                    Excess {
+                        outcome,
+                        accepted,
+                        found,
+                        repeats,
+                    },
+                );
+            }
+        }
+        excesses
+    }
+
+    fn repeats_of(&self, outcome: usize) -> impl Iterator<Item = &Outcome> {
+        let key = self.outcomes[outcome].test.key();
+        self.repeated
+            .iter()
+            .filter(move |again| again.test.key() == key)
     }
 
     /// Returns the faults of the planned tests by process, without tests that missed their fault.
@@ -248,6 +385,10 @@ impl<'a> GatedRun<'a> {
     }
 }
 
+fn has_verdict(outcome: &Outcome) -> bool {
+    outcome.mark == Mark::Survived || outcome.mark.is_failure()
+}
+
 /// Returns whether a fix can leave no place for such a fault. An atomic update leaves no calls that could
 /// race, and a job that holds no lease cannot lose one.
 fn can_be_ruled_out(class: FaultClass) -> bool {
@@ -257,7 +398,7 @@ fn can_be_ruled_out(class: FaultClass) -> bool {
 /// How one finding or effect compares with the accepted ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
-    /// The damage is not accepted.
+    /// The damage is not accepted, or has grown.
     New,
     /// An effect is no longer compared, or a fault is no longer tested.
     Unchecked,
@@ -268,6 +409,8 @@ pub enum Status {
     Known,
     /// An accepted finding no longer occurs.
     Fixed,
+    /// An accepted finding does not occur under the faults that were tested, but others can cause it too.
+    Gone,
     /// A fact that does not affect the verdict.
     Note,
 }
@@ -288,6 +431,7 @@ impl fmt::Display for Status {
             Self::NotRepeated => "not repeated",
             Self::Known => "known",
             Self::Fixed => "fixed",
+            Self::Gone => "gone",
             Self::Note => "note",
         })
     }
@@ -323,40 +467,145 @@ impl AcceptedFindings {
     /// Compares the findings of `run` with the accepted ones.
     pub fn check(&self, run: &GatedRun<'_>) -> GateResult {
         let found = run.found();
-        let mut gone = self.gone(run, &found);
+        self.renamed_for(run, &found).compare(run, &found)
+    }
+
+    /// Returns the file with the names that `run` has for its jobs, actions and secrets.
+    fn renamed_for(&self, run: &GatedRun<'_>, found: &Found) -> Self {
+        let is_process = |name: &str| {
+            let mut calls = run.plan.flows.iter().flat_map(|flow| &flow.calls);
+            let mut jobs = run.plan.flows.iter().flat_map(|flow| flow.jobs());
+            let mut dependencies = calls.clone().map(|call| call.call.dependency.as_str());
+            (calls.any(|call| call.process.as_str() == name) || dependencies.any(|own| own == name))
+                && jobs.all(|job| job != name)
+        };
+        let action_of_entry = |entry| {
+            let entry: &Entry = entry;
+            let (process, action) = split_job(&entry.job);
+            is_process(process).then_some((process, action))
+        };
+        let of_entries = self
+            .findings
+            .iter()
+            .filter_map(|entry| Some(action_of_entry(entry)?.1));
+        let of_effects = self.effects.iter().map(|effect| effect.kind.as_deref());
+        let actions: BTreeSet<Action<'_>> = of_entries.chain(of_effects).collect();
+        let count_entries = |old: Action<'_>, new: Action<'_>| {
+            let confirmed = self.findings.iter().filter(|entry| {
+                let (process, action) = split_job(&entry.job);
+                let job = job_name(process, new);
+                action == old
+                    && found.contains_key(&Harm {
+                        job,
+                        ..entry.harm()
+                    })
+            });
+            confirmed.count()
+        };
+        let renames = renames::find(
+            &actions,
+            &self.effects,
+            run.plan,
+            run.jobs.is_empty(),
+            count_entries,
+        );
+        let findings = self.findings.iter().map(|entry| {
+            let job = action_of_entry(entry)
+                .and_then(|(process, action)| Some(job_name(process, *renames.get(&action)?)));
+            Entry {
+                job: with_current_masks(job.as_ref().unwrap_or(&entry.job)),
+                state: with_current_masks(&entry.state.to_string()).into(),
+                ..entry.clone()
+            }
+        });
+        let effects = self.effects.iter().map(|effect| {
+            let action = effect.kind.as_deref();
+            Effect {
+                kind: renames.get(&action).unwrap_or(&action).map(str::to_owned),
+                state: with_current_masks(&effect.state),
+                ..effect.clone()
+            }
+        });
+        Self {
+            findings: findings.collect(),
+            effects: effects.collect(),
+            ..self.clone()
+        }
+    }
+
+    fn compare(&self, run: &GatedRun<'_>, found: &Found) -> GateResult {
+        let mut gone = self.gone(run, found);
         let mut result = GateResult {
             damage: BTreeMap::new(),
             lines: Vec::new(),
         };
-        for (harm, faults) in &found {
+        for (harm, faults) in found {
             let own = self.find(harm);
-            let entry = own.or_else(|| self.entry_of_same_update(harm, &found, run));
-            if let Some(entry) = entry.filter(|_| own.is_none()) {
+            let joined = own
+                .is_none()
+                .then(|| self.entry_of_same_update(harm, found, run))
+                .flatten();
+            if let Some(entry) = joined {
                 let note = format!("`{}` has joined the accepted {}", harm.state, entry.harm());
                 result.lines.push((Status::Note, note));
             }
+            let entry = own
+                .or(joined)
+                .or_else(|| self.entry_of_same_work(harm, run));
             // The resemblance is only a hint, so the damage still fails the gate.
             let renamed = entry
                 .is_none()
                 .then(|| take(&mut gone, |old| old.resembles(harm)))
                 .flatten();
+            let excesses = own.map_or_default(|own| run.excesses(own, harm, found));
             for (class, tests) in faults {
-                let status = match (entry, renamed) {
-                    (Some(entry), _) if entry.faults.contains(class) => {
+                let mut excesses = excesses.iter();
+                let growth = excesses
+                    .find(|(trigger, excess)| trigger.class() == *class && excess.is_growth());
+                let status = match (entry, renamed, growth) {
+                    (
+                        ..,
+                        Some((
+                            trigger,
+                            Excess {
+                                accepted, found, ..
+                            },
+                        )),
+                    ) => (
+                        Status::New,
+                        format!(
+                            "{harm}; the damage has grown from {accepted} to {found} under `{trigger}`"
+                        ),
+                    ),
+                    (Some(entry), ..) if entry.faults.contains(class) => {
                         (Status::Known, entry.reason.clone().unwrap_or_default())
                     }
                     _ if run.has_refuted(harm, tests) => (Status::NotRepeated, String::new()),
-                    (Some(_), _) => (
+                    (Some(_), ..) => (
                         Status::New,
                         format!("{harm}; it is accepted, but not for `{class}`"),
                     ),
-                    (None, Some(old)) => (
+                    (None, Some(old), _) => (
                         Status::New,
                         format!("{harm}; if it was only renamed, it replaces {}", old.harm()),
                     ),
-                    (None, None) => (Status::New, harm.to_string()),
+                    (None, None, _) => (Status::New, harm.to_string()),
                 };
                 result.damage.insert((harm.clone(), *class), status);
+            }
+            let by_chance = excesses.iter().filter(|(_, excess)| !excess.is_growth());
+            result.lines.extend(by_chance.map(|(trigger, Excess { accepted, found, .. })| {
+                let text = format!("{harm} had the amount {found} instead of {accepted} under `{trigger}`, but that varies between runs");
+                (Status::Note, text)
+            }));
+            if own.is_some_and(|own| own.amounts.is_empty()) {
+                let mut tests = faults.values().flatten();
+                if tests.any(|index| harm.amount_in(&run.outcomes[*index]) > 1) {
+                    let text = format!(
+                        "{harm} has no accepted amount, so it can grow unnoticed; `--accept` adds one"
+                    );
+                    result.lines.push((Status::Note, text));
+                }
             }
         }
         let effects = self.check_effects(run);
@@ -365,15 +614,20 @@ impl AcceptedFindings {
             .iter()
             .all(|(status, _)| *status != Status::Unchecked)
         {
-            let remaining = self
+            let replaced = self
+                .gone(run, found)
+                .into_iter()
+                .filter(|entry| !gone.contains(entry));
+            let replaced: Vec<&Entry> = replaced.collect();
+            for entry in self
                 .findings
                 .iter()
-                .filter(|entry| found.contains_key(&entry.harm()));
-            let fixed = gone
-                .into_iter()
-                .chain(remaining)
-                .filter_map(|entry| self.describe_fixed(entry, &found, run));
-            result.lines.extend(fixed.map(|text| (Status::Fixed, text)));
+                .filter(|entry| !replaced.contains(entry))
+            {
+                result
+                    .lines
+                    .extend(self.describe_absence(entry, found, run));
+            }
         }
         result.lines.extend(effects);
         result.lines.extend(self.check_tested(run));
@@ -389,18 +643,30 @@ impl AcceptedFindings {
         result
     }
 
-    /// Returns a few tests for each harm that is new. If they show it again after fresh control runs, it
-    /// does not come from an unlucky control run.
+    /// Returns the tests that should run again after fresh control runs, so that bad luck cannot fail the
+    /// gate. Call this until it returns none, and add the outcomes to [`GatedRun::repeated`] each time.
+    ///
+    /// A few tests of each new harm run once more. A test with more damage than accepted runs several times.
     pub fn suspects(&self, run: &GatedRun<'_>) -> Vec<TestCase> {
-        let result = self.check(run);
+        let found = run.found();
+        let accepted = self.renamed_for(run, &found);
+        let result = accepted.compare(run, &found);
         let mut suspects = BTreeSet::<usize>::new();
-        for (harm, faults) in run.found() {
+        for (harm, faults) in &found {
+            let entry = accepted.find(harm);
             for (class, tests) in faults {
+                let is_new = result.damage[&(harm.clone(), *class)].0 == Status::New
+                    && entry.is_none_or(|entry| !entry.faults.contains(class));
                 // A pair is planned from the outcome of its first fault, and so cannot run by itself.
-                if result.damage[&(harm.clone(), class)].0 == Status::New && class.then.is_none() {
-                    suspects.extend(tests.into_iter().take(MAX_REPEATS));
+                if is_new && class.then.is_none() && run.repeated.is_empty() {
+                    suspects.extend(tests.iter().take(MAX_REPEATS));
                 }
             }
+            let excesses = entry.map_or_default(|entry| run.excesses(entry, harm, &found));
+            let open = excesses.values().filter(|excess| {
+                excess.is_growth() && run.repeats_of(excess.outcome).count() < amount::MAX_REPEATS
+            });
+            suspects.extend(open.map(|excess| excess.outcome));
         }
         suspects
             .into_iter()
@@ -408,16 +674,25 @@ impl AcceptedFindings {
             .collect()
     }
 
-    /// Returns whether the file has an entry for all errors of `finding`.
+    /// Returns whether the file seems to have an entry for all errors of `finding`. Only the whole run can tell
+    /// to which action an entry without one belongs.
     pub fn lists(&self, finding: &Finding) -> bool {
-        finding
+        let mut errors = finding
             .pieces
             .iter()
-            .filter(|piece| piece.warning.is_none())
-            .all(|piece| {
-                self.find(&Harm::of(piece))
-                    .is_some_and(|entry| entry.faults.contains(&piece.trigger.class()))
-            })
+            .filter(|piece| piece.warning.is_none());
+        errors.all(|piece| {
+            let job = split_job(&piece.job).0.to_owned();
+            let entry = self.find(&Harm::of(piece));
+            entry
+                .or_else(|| {
+                    self.find(&Harm {
+                        job,
+                        ..Harm::of(piece)
+                    })
+                })
+                .is_some_and(|entry| entry.faults.contains(&piece.trigger.class()))
+        })
     }
 
     fn find(&self, harm: &Harm) -> Option<&Entry> {
@@ -448,6 +723,14 @@ impl AcceptedFindings {
             })
     }
 
+    /// Returns whether `run` would have shown the damage of `entry` under `class`. A narrow run does if it
+    /// has finished the tests of all faults that caused the damage.
+    fn covers(&self, run: &GatedRun<'_>, entry: &Entry, class: Faults) -> bool {
+        let mut causes = entry.causes(class).peekable();
+        self.is_repeated_by(run, &entry.job, class)
+            || causes.peek().is_some() && causes.all(|cause| run.has_finished(&entry.job, cause))
+    }
+
     /// Returns the entries that `run` would have found again, but did not.
     fn gone(&self, run: &GatedRun<'_>, found: &Found) -> Vec<&Entry> {
         let is_gone = |entry: &&Entry| {
@@ -455,25 +738,77 @@ impl AcceptedFindings {
                 && entry
                     .faults
                     .iter()
-                    .all(|faults| self.is_repeated_by(run, &entry.job, *faults))
+                    .all(|faults| self.covers(run, entry, *faults))
         };
         self.findings.iter().filter(is_gone).collect()
     }
 
-    /// Describes `entry` if any of its faults no longer causes the damage.
-    fn describe_fixed(&self, entry: &Entry, found: &Found, run: &GatedRun<'_>) -> Option<String> {
+    /// Describes the faults under which the damage of `entry` was tested and did not occur.
+    fn describe_absence(
+        &self,
+        entry: &Entry,
+        found: &Found,
+        run: &GatedRun<'_>,
+    ) -> Vec<(Status, String)> {
         let harm = entry.harm();
-        let fixed = entry.faults.iter().filter(|faults| {
-            found.get(&harm).is_none_or(|now| !now.contains_key(faults))
-                && self.is_repeated_by(run, &entry.job, **faults)
-                && run.has_retested(&entry.job, **faults)
-        });
-        let fixed: Vec<String> = fixed.map(|faults| format!("`{faults}`")).collect();
-        match fixed.len() {
+        let absent = entry
+            .faults
+            .iter()
+            .filter(|class| found.get(&harm).is_none_or(|now| !now.contains_key(class)));
+        let mut fixed = Vec::new();
+        let mut gone = Vec::new();
+        for class in absent {
+            let mut causes: BTreeSet<Trigger> = entry.causes(*class).collect();
+            if causes.is_empty() {
+                let tested = self.tested.values().flatten();
+                causes.extend(tested.filter(|trigger| trigger.class() == *class));
+            }
+            causes.retain(|cause| run.has_finished(&entry.job, *cause));
+            if self.covers(run, entry, *class) {
+                fixed.extend(
+                    run.has_retested(&entry.job, *class)
+                        .then(|| format!("`{class}`")),
+                );
+            } else {
+                gone.extend(causes.iter().map(|cause| format!("`{cause}`")));
+            }
+        }
+        let fixed = match fixed.len() {
             0 => None,
             count if count == entry.faults.len() => Some(harm.to_string()),
             _ => Some(format!("{harm}, for {}", fixed.join(" and "))),
-        }
+        };
+        let gone = (!gone.is_empty()).then(|| {
+            format!(
+                "{harm}, under {}; a full run can show that it is fixed",
+                gone.join(" and ")
+            )
+        });
+        let lines = [(Status::Fixed, fixed), (Status::Gone, gone)].into_iter();
+        lines
+            .filter_map(|(status, text)| Some((status, text?)))
+            .collect()
+    }
+
+    /// Returns the entry that covers the damage of a new sample, because the same process does the same work
+    /// for an accepted action. The sample is then only another input of that job.
+    fn entry_of_same_work(&self, harm: &Harm, run: &GatedRun<'_>) -> Option<&Entry> {
+        let (process, action) = split_job(&harm.job);
+        let mut kinds = run
+            .plan
+            .flows
+            .iter()
+            .filter_map(|flow| flow.kind.as_deref());
+        let is_new_sample = kinds.any(|kind| is_sample(kind) && Some(action_of(kind)) == action)
+            && addresses(&self.effects, action).is_empty();
+        let work = addresses(&run.plan.coverage.effects.changed, action);
+        self.findings.iter().find(|entry| {
+            let (own_process, own_action) = split_job(&entry.job);
+            is_new_sample
+                && (own_process, &entry.state, entry.damage) == (process, &harm.state, harm.damage)
+                && !work.is_empty()
+                && addresses(&self.effects, own_action) == work
+        })
     }
 
     /// Returns the entry that covers the damage to a column which an accepted `update` has gained.
@@ -607,28 +942,53 @@ impl AcceptedFindings {
     /// Accepts the findings of `run`. Keeps the reasons, and whatever `run` did not test.
     pub fn accept(&mut self, run: &GatedRun<'_>) {
         let found = run.found();
+        *self = self.renamed_for(run, &found);
         let mut gone = self.gone(run, &found);
         let mut entries: BTreeMap<Harm, Entry> = BTreeMap::new();
-        for entry in &self.findings {
-            let mut entry = entry.clone();
-            entry
-                .faults
-                .retain(|faults| !self.is_repeated_by(run, &entry.job, *faults));
+        for old in &self.findings {
+            let mut entry = old.clone();
+            entry.faults.retain(|class| !self.covers(run, old, *class));
+            entry.amounts.retain(|trigger, _| {
+                entry.faults.contains(&trigger.class()) && !run.has_finished(&old.job, *trigger)
+            });
             entries.insert(entry.harm(), entry);
         }
-        for (harm, faults) in found {
+        for (harm, faults) in &found {
+            let old = self.find(harm);
             let entry = entries.entry(harm.clone()).or_insert_with(|| Entry {
-                reason: take(&mut gone, |old| old.resembles(&harm))
+                reason: take(&mut gone, |old| old.resembles(harm))
                     .and_then(|old| old.reason.clone()),
                 job: harm.job.clone(),
                 state: harm.state.clone(),
                 damage: harm.damage,
                 faults: BTreeSet::new(),
+                amounts: BTreeMap::new(),
+                samples: 0,
             });
-            let repeated = faults
-                .into_iter()
-                .filter(|(_, tests)| !run.has_refuted(&harm, tests));
-            entry.faults.extend(repeated.map(|(faults, _)| faults));
+            let kept_samples = if entry.faults.is_empty() {
+                0
+            } else {
+                entry.samples
+            };
+            entry.samples = run.count_samples(faults).max(kept_samples);
+            for (class, tests) in faults {
+                let is_accepted = old.is_some_and(|old| old.faults.contains(class));
+                if !is_accepted && run.has_refuted(harm, tests) {
+                    continue;
+                }
+                entry.faults.insert(*class);
+                for (trigger, amounts) in run.amounts(harm, tests) {
+                    let largest = amounts.into_iter().map(|(amount, _)| amount).max();
+                    let before = old.and_then(|old| old.amounts.get(&trigger));
+                    let amount = match (largest, before, entry.amounts.get(&trigger)) {
+                        (None, ..) | (_, Some(Amount::Any), _) => Amount::Any,
+                        // The tests that did not run may have more.
+                        (Some(now), _, Some(Amount::UpTo(kept))) => Amount::UpTo(now.max(*kept)),
+                        (Some(now), ..) => Amount::UpTo(now),
+                    };
+                    entry.amounts.insert(trigger, amount);
+                }
+            }
         }
         self.findings = entries
             .into_values()
@@ -681,6 +1041,7 @@ fn effect_to_yaml(effect: &Effect) -> String {
 
 impl AcceptedFile for AcceptedFindings {
     const DEFAULT_FILE: &'static str = "rehearsal-explored.yaml";
+    const VERSION: u32 = VERSION;
 
     // Each entry has its own lines, and no line depends on its neighbors, so that Git can merge the
     // changes of two branches.
@@ -688,6 +1049,7 @@ impl AcceptedFile for AcceptedFindings {
         let mut text = "# The findings that `rehearse explore --check` accepts. You can add a `reason` to each one.\n\
             # `rehearse explore --accept` rewrites this file, and keeps the reasons but not comments.\n"
             .to_owned();
+        let _ = writeln!(text, "\nversion: {}", self.version);
         let mut section = |name: &str, empty: &str, items: Vec<String>| {
             let _ = match items.as_slice() {
                 [] => writeln!(text, "\n{name}: {empty}"),
@@ -704,6 +1066,17 @@ impl AcceptedFile for AcceptedFindings {
                 damage.as_str().unwrap_or_default(),
                 faults.join(", ")
             );
+            let amounts = entry
+                .amounts
+                .iter()
+                .map(|(trigger, amount)| format!("{trigger}: {amount}"));
+            let amounts: Vec<String> = amounts.collect();
+            if !amounts.is_empty() {
+                let _ = writeln!(text, "    amounts: {{ {} }}", amounts.join(", "));
+            }
+            if entry.samples > 0 {
+                let _ = writeln!(text, "    samples: {}", entry.samples);
+            }
             let reason = entry
                 .reason
                 .iter()
@@ -738,373 +1111,5 @@ impl AcceptedFile for AcceptedFindings {
             );
         }
         text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rehearsal_run::accepted::parse;
-
-    use super::Status::{Fixed, Known, New, Note, Unchecked};
-    use super::*;
-    use crate::compare::DifferenceKind::{self, Duplicate, Missing};
-    use crate::for_tests::{after, failed, flow, outcome};
-    use crate::model::fault_kind::FaultKind::{Kill, Rejected};
-    use crate::model::flow::Flow;
-
-    const MAIL: (DifferenceKind, &str) = (Duplicate, "partner/mail");
-    const CHARGE: (DifferenceKind, &str) = (Duplicate, "partner/charges");
-
-    struct Explored {
-        plan: TestPlan,
-        outcomes: Vec<Outcome>,
-        faults: Vec<FaultKind>,
-        jobs: Vec<String>,
-    }
-
-    impl Explored {
-        fn new(outcomes: &[Outcome]) -> Self {
-            let tests = outcomes
-                .iter()
-                .map(|outcome| outcome.test.clone())
-                .collect();
-            let plan = TestPlan {
-                tests,
-                flows: vec![Flow::default()],
-                ..TestPlan::default()
-            };
-            let outcomes = outcomes.to_vec();
-            Self {
-                plan,
-                outcomes,
-                faults: vec![Kill, Rejected],
-                jobs: Vec::new(),
-            }
-        }
-
-        /// Creates the kill tests of consecutive calls, each with its damage.
-        fn kills(calls: &[(&str, &[(DifferenceKind, &str)])]) -> Self {
-            Self::new(
-                &calls
-                    .iter()
-                    .map(|(call, damage)| outcome(Kill, call, damage))
-                    .collect::<Vec<_>>(),
-            )
-        }
-
-        fn with_effects(mut self, effects: &[&str]) -> Self {
-            let effects = effects.iter().map(|state| Effect {
-                state: (*state).to_owned(),
-                ..Effect::default()
-            });
-            self.plan.coverage.effects.changed = effects.collect();
-            self
-        }
-
-        fn run(&self) -> GatedRun<'_> {
-            GatedRun {
-                plan: &self.plan,
-                outcomes: &self.outcomes,
-                faults: &self.faults,
-                processes: &[],
-                jobs: &self.jobs,
-                every: false,
-                repeated: &[],
-                denies_warnings: false,
-            }
-        }
-
-        fn accepted(&self) -> AcceptedFindings {
-            let mut accepted = AcceptedFindings::default();
-            accepted.accept(&self.run());
-            accepted
-        }
-
-        fn compared_with(&self, before: &Self) -> Vec<Status> {
-            let result = before.accepted().check(&self.run());
-            let all = result.damage.into_values().chain(result.lines);
-            all.map(|(status, _)| status).collect()
-        }
-    }
-
-    fn duplicate_mail() -> Explored {
-        Explored::kills(&[("a", &[]), ("b", &[MAIL]), ("c", &[]), ("d", &[])])
-    }
-
-    #[test]
-    fn known_damage_passes_if_its_calls_change() {
-        let edited = Explored::kills(&[("x", &[MAIL]), ("y", &[MAIL]), ("z", &[])]);
-        assert_eq!(edited.compared_with(&duplicate_mail()), [Known]);
-    }
-
-    #[test]
-    fn new_damage_cannot_hide_behind_known_damage() {
-        let both = Explored::kills(&[("b", &[MAIL, CHARGE])]);
-        assert_eq!(both.compared_with(&duplicate_mail()), [New, Known]);
-    }
-
-    #[test]
-    fn damage_is_known_for_a_whole_class_of_faults() {
-        let under = |fault| Explored::new(&[outcome(Kill, "a", &[]), outcome(fault, "b", &[MAIL])]);
-        assert_eq!(
-            under(FaultKind::LostReply).compared_with(&under(Rejected)),
-            [Known]
-        );
-        assert_eq!(under(Kill).compared_with(&under(FaultKind::Race))[0], New);
-        let lost = Explored::kills(&[("b", &[(Missing, "partner/mail")])]);
-        assert_eq!(lost.compared_with(&duplicate_mail()), [New, Fixed]);
-    }
-
-    #[test]
-    fn an_entry_does_not_depend_on_the_number_of_a_sample() {
-        let sample = |kind: &str| {
-            let mut lost = failed(after(Kill, "take"), &[(Missing, "a")]);
-            lost.test.kind = Some(kind.to_owned());
-            let mut explored = Explored::new(&[lost]);
-            explored.plan.flows = vec![flow("take, insert a")];
-            explored.plan.flows[0].kind = Some(kind.to_owned());
-            explored
-        };
-        assert_eq!(sample("ship#2").compared_with(&sample("ship#1")), [Known]);
-        assert_eq!(sample("pack#1").compared_with(&sample("ship#1")), [New]);
-    }
-
-    #[test]
-    fn a_run_of_one_job_leaves_the_entries_of_the_others_alone() {
-        let explore = |jobs: &[&str], damage: &[(DifferenceKind, &str)]| {
-            let mut explored = Explored::new(&[]);
-            explored.plan.flows.clear();
-            for job in jobs {
-                let kind = Some(format!("{job}#1"));
-                let mut outcome = failed(after(Kill, "take"), damage);
-                outcome.test.kind.clone_from(&kind);
-                explored.plan.tests.push(outcome.test.clone());
-                explored.outcomes.push(outcome);
-                explored.plan.flows.push(Flow {
-                    kind,
-                    ..flow("take, insert a")
-                });
-                explored.plan.coverage.effects.changed.insert(Effect {
-                    kind: Some((*job).to_owned()),
-                    state: (*job).to_owned(),
-                    ..Effect::default()
-                });
-            }
-            explored
-        };
-        let select = |name: &str, damage| Explored {
-            jobs: vec![name.to_owned()],
-            ..explore(&["ship"], damage)
-        };
-        let whole = explore(&["pack", "ship"], &[MAIL]);
-        assert_eq!(select("ship", &[MAIL]).compared_with(&whole), [Known, Note]);
-        assert_eq!(select("ship", &[]).compared_with(&whole), [Fixed, Note]);
-        // Another sample of the job may still show the damage.
-        assert_eq!(select("ship#1", &[]).compared_with(&whole), [Note]);
-
-        let mut accepted = whole.accepted();
-        accepted.accept(&select("ship", &[MAIL]).run());
-        assert_eq!(accepted, whole.accepted());
-        accepted.accept(&select("ship", &[]).run());
-        let jobs = accepted.findings.iter().map(|entry| entry.job.as_str());
-        assert_eq!(jobs.collect::<Vec<_>>(), ["worker (pack)"]);
-    }
-
-    #[test]
-    fn new_damage_passes_only_if_a_repeat_has_a_verdict_without_it() {
-        let accepted = Explored::kills(&[("b", &[])]).accepted();
-        let new = Explored::kills(&[("b", &[MAIL])]);
-        assert_eq!(
-            accepted.suspects(&new.run()),
-            [new.outcomes[0].test.clone()]
-        );
-        let status = |again: Outcome| {
-            let result = accepted.check(&GatedRun {
-                repeated: &[again],
-                ..new.run()
-            });
-            result.damage.into_values().next().unwrap().0
-        };
-        let survived = outcome(Kill, "b", &[]);
-        assert_eq!(status(survived.clone()), Status::NotRepeated);
-        assert_eq!(status(outcome(Kill, "b", &[MAIL])), New);
-        assert_eq!(
-            status(Outcome {
-                mark: Mark::Unreached,
-                ..survived
-            }),
-            New
-        );
-    }
-
-    #[test]
-    fn a_warning_needs_an_entry_only_if_warnings_are_denied() {
-        let refused = Explored::new(&[outcome(FaultKind::PermanentError, "b", &[(Missing, "a")])]);
-        let count = |denies_warnings| {
-            GatedRun {
-                denies_warnings,
-                ..refused.run()
-            }
-            .found()
-            .len()
-        };
-        assert_eq!([false, true].map(count), [0, 1]);
-    }
-
-    #[test]
-    fn harness_error_is_never_known() {
-        let mut broken = duplicate_mail();
-        broken.outcomes[1].mark = Mark::Error;
-        assert_eq!(broken.accepted().findings, []);
-        let result = duplicate_mail().accepted().check(&broken.run());
-        assert_eq!(result.lines, [], "the finding is not fixed either");
-    }
-
-    #[test]
-    fn renamed_damage_is_new_and_keeps_its_reason_when_it_is_accepted() {
-        let mut accepted = duplicate_mail().accepted();
-        accepted.findings[0].reason = Some("harmless".to_owned());
-        let renamed = Explored::kills(&[("b", &[(Duplicate, "partner/v2/mail")])]);
-        let result = accepted.check(&renamed.run());
-        let statuses: Vec<_> = result.damage.into_values().chain(result.lines).collect();
-        assert!(matches!(&statuses[..], [(New, text)] if text.contains("`partner/mail`")));
-        accepted.accept(&renamed.run());
-        let [entry] = &accepted.findings[..] else {
-            panic!("{accepted:?}")
-        };
-        assert_eq!(
-            (entry.state.address().unwrap(), entry.reason.as_deref()),
-            ("partner/v2/mail", Some("harmless"))
-        );
-    }
-
-    #[test]
-    fn only_a_run_with_the_right_tests_can_fix_a_finding() {
-        let fixed = || Explored::kills(&[("a", &[]), ("b", &[])]);
-        let mut shard = fixed();
-        let mut other_fault = Explored::new(&[outcome(Rejected, "b", &[])]);
-        shard.outcomes.pop();
-        other_fault.faults = vec![Rejected];
-        for (run, statuses, remaining) in [
-            (fixed(), &[Fixed][..], 0),
-            (shard, &[], 1),
-            (other_fault, &[Note], 1),
-        ] {
-            assert_eq!(run.compared_with(&duplicate_mail()), statuses);
-            let mut accepted = duplicate_mail().accepted();
-            accepted.accept(&run.run());
-            assert_eq!(accepted.findings.len(), remaining);
-        }
-    }
-
-    #[test]
-    fn effect_may_be_renamed_but_not_removed_or_ignored() {
-        let with = |effects: &[&str]| Explored::kills(&[("a", &[])]).with_effects(effects);
-        let before = with(&["orders", "partner/charges"]);
-        assert_eq!(
-            with(&["orders", "partner/charges", "log"]).compared_with(&before),
-            []
-        );
-        assert_eq!(
-            with(&["orders", "partner/payments"]).compared_with(&before),
-            [Note]
-        );
-        assert_eq!(with(&["orders", "log"]).compared_with(&before), [Unchecked]);
-        let mut unused = with(&["log", "partner/charges"]);
-        assert_eq!(unused.compared_with(&before), [Note]);
-        unused.plan.coverage.compared = [(StoreKind::Table, vec!["orders".to_owned()])].into();
-        assert_eq!(unused.compared_with(&before), [Unchecked]);
-        for (entry, effects, statuses) in [
-            ("orders", &["log", "partner/charges"][..], &[Unchecked][..]),
-            ("orders.total", &["orders", "partner/charges"], &[Unchecked]),
-            ("log", &["orders", "partner/charges"], &[]),
-        ] {
-            let mut ignoring = with(effects);
-            ignoring.plan.coverage.ignored = vec![entry.to_owned()];
-            assert_eq!(ignoring.compared_with(&before), statuses, "{entry}");
-        }
-    }
-
-    #[test]
-    fn fault_must_stay_tested() {
-        let before = Explored::new(&[outcome(Kill, "a", &[]), outcome(Rejected, "a", &[])]);
-        assert_eq!(
-            Explored::kills(&[("a", &[])]).compared_with(&before),
-            [Unchecked]
-        );
-        let mut missed = Explored::new(&before.outcomes);
-        missed.outcomes[1].mark = Mark::Unreached;
-        assert_eq!(missed.compared_with(&before), [Unchecked]);
-    }
-
-    #[test]
-    fn file_survives_writing_and_reading() {
-        let odd = Explored::kills(&[
-            ("a", &[(Missing, "redis/a: #{b}"), MAIL]),
-            ("b", &[(DifferenceKind::Unexpected, "null")]),
-        ]);
-        let mut accepted = odd.with_effects(&["true", "partner/mail"]).accepted();
-        accepted.findings[0].reason = Some("see \"issue\": 7\nlater".to_owned());
-        for file in [accepted, AcceptedFindings::default()] {
-            assert_eq!(parse::<AcceptedFindings>(&file.to_yaml()).unwrap(), file);
-        }
-    }
-
-    #[test]
-    fn finding_is_not_fixed_if_its_effect_or_its_test_is_gone() {
-        let before = duplicate_mail().with_effects(&["partner/mail"]);
-        let mut harmless = Explored::kills(&[("b", &[])]);
-        assert_eq!(harmless.compared_with(&before), [Unchecked]);
-        harmless = harmless.with_effects(&["partner/mail"]);
-        assert_eq!(harmless.compared_with(&before), [Fixed]);
-        harmless.outcomes[0].mark = Mark::Unreached;
-        assert_eq!(harmless.compared_with(&before), [Unchecked]);
-    }
-
-    #[test]
-    fn accepted_update_may_gain_a_column_unless_that_is_counted_twice() {
-        let explored = |calls: &str, damage: &[(DifferenceKind, &str)]| {
-            let mut explored = Explored::kills(&[("b", damage)]);
-            explored.plan.flows = vec![flow(calls)];
-            explored
-        };
-        let together = "update t set a = ?,b = ?";
-        for (calls, kind, expected) in [
-            (together, Missing, &[Known, Known, Note][..]),
-            (together, Duplicate, &[Known, New]),
-            (
-                "update t set a = ?, update t set b = ?",
-                Missing,
-                &[Known, New],
-            ),
-        ] {
-            let before = explored("update t set a = ?", &[(kind, "t.a")]);
-            let after = explored(calls, &[(kind, "t.a"), (kind, "t.b")]);
-            assert_eq!(after.compared_with(&before), expected, "{calls}");
-        }
-    }
-
-    #[test]
-    fn a_job_that_never_ran_fails_until_it_is_accepted() {
-        let mut plan = TestPlan::default();
-        plan.coverage.jobs.registered.insert("refund".to_owned());
-        let run = GatedRun {
-            jobs: &[],
-            plan: &plan,
-            outcomes: &[],
-            faults: &[],
-            processes: &[],
-            every: false,
-            repeated: &[],
-            denies_warnings: false,
-        };
-        let mut accepted = AcceptedFindings::default();
-        assert_eq!(
-            accepted.check(&run).with_status(Status::Untested).count(),
-            1
-        );
-        accepted.accept(&run);
-        assert!(accepted.check(&run).lines.is_empty());
-        assert!(accepted.to_yaml().ends_with("untested:\n  - refund\n"));
     }
 }

@@ -13,9 +13,12 @@ use super::run::{Order, Run};
 use crate::compare::State;
 use crate::model::health::StackTrace;
 use crate::recording::control::FirstControls;
+use crate::recording::{FormatError, parse};
 
 /// The name of the file in a run's directory. It has the JSON of a [`Recording`], compressed with gzip.
 pub const FILE: &str = "rollout.json.gz";
+/// The version of the format. Increase it if an older release would read the file wrongly.
+const VERSION: u32 = 1;
 
 /// The options of a rollout.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -168,14 +171,25 @@ impl Observation {
 impl Recording {
     /// Returns the JSON. Its secrets are not masked yet.
     pub fn to_json(&self) -> String {
-        interned::scope(|| serde_json::to_string(self)).expect("a recording is always serializable")
+        #[derive(Serialize)]
+        struct Versioned<'a> {
+            version: u32,
+            #[serde(flatten)]
+            recording: &'a Recording,
+        }
+        let file = Versioned {
+            version: VERSION,
+            recording: self,
+        };
+        interned::scope(|| serde_json::to_string(&file))
+            .expect("a recording is always serializable")
     }
 
     /// Reads the result of [`Self::to_json`].
     ///
     /// # Errors
-    /// If `json` is damaged, or was written by another version of the harness.
-    pub fn from_json(json: &str) -> serde_json::Result<Self> {
-        interned::scope(|| serde_json::from_str(json))
+    /// If `json` is damaged, or is from a newer release.
+    pub fn from_json(json: &str) -> Result<Self, FormatError> {
+        parse(json, VERSION)
     }
 }

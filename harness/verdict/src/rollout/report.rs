@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use indexmap::{IndexMap, IndexSet};
 use rehearsal_core::duration::describe;
+use rehearsal_core::format;
 use rehearsal_core::text::short_list;
 use rehearsal_manifest::Version;
 use rehearsal_run::accepted::{AcceptedFile, scalar};
@@ -17,6 +18,7 @@ use super::problem::{Exception, Symptom};
 use super::recording::Request;
 use super::run::{Cut, Direction, Order, Script};
 use crate::compare::DeviationKind;
+use crate::compare::with_current_masks;
 
 /// A finding shows this many problems of each run.
 const MAX_PROBLEMS: usize = 3;
@@ -30,10 +32,15 @@ const COLUMNS: [Direction; 6] = [
     Direction::Rollback,
 ];
 
+/// The version of the accepted file's format.
+const VERSION: u32 = 1;
+
 /// The contents of `rehearsal-rollout.yaml`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AcceptedRollout {
+    #[serde(default)]
+    version: format::Version<VERSION>,
     rollout: BTreeSet<AcceptedProblem>,
 }
 
@@ -47,12 +54,24 @@ struct AcceptedProblem {
     problem: String,
 }
 
+impl AcceptedRollout {
+    fn has(&self, found: &AcceptedProblem) -> bool {
+        self.rollout.iter().any(|entry| {
+            (&entry.job, entry.run) == (&found.job, found.run)
+                && with_current_masks(&entry.problem) == with_current_masks(&found.problem)
+        })
+    }
+}
+
 impl AcceptedFile for AcceptedRollout {
     const DEFAULT_FILE: &'static str = "rehearsal-rollout.yaml";
+    const VERSION: u32 = VERSION;
 
     fn to_yaml(&self) -> String {
-        let mut text =
-            "# The problems that `rehearse rollout --check` accepts.\nrollout:".to_owned();
+        let mut text = format!(
+            "# The problems that `rehearse rollout --check` accepts.\nversion: {}\nrollout:",
+            self.version
+        );
         for AcceptedProblem { job, run, problem } in &self.rollout {
             let run = run.to_string().replace(' ', "-");
             let _ = write!(
@@ -399,7 +418,7 @@ impl<'a> Report<'a> {
             let counted = tests.iter().filter(|test| self.counts(test.outcome));
             let is_known = counted
                 .flat_map(|test| entries(*test))
-                .all(|entry| accepted.rollout.contains(&entry));
+                .all(|entry| accepted.has(&entry));
             status = Some(if is_known { "known" } else { "new" }.to_owned());
             verdict = if is_known { Exit::Passed } else { verdict };
         }
@@ -581,9 +600,8 @@ fn entries(test: Test<'_>) -> impl Iterator<Item = AcceptedProblem> {
         AcceptedProblem {
             job: job.kind.clone(),
             run: outcome.direction(),
-            problem: format!("{} {place}", problem.symptom.id())
-                .trim_end()
-                .to_owned(),
+            // The file is committed, and the place can contain a secret.
+            problem: with_current_masks(format!("{} {place}", problem.symptom.id()).trim_end()),
         }
     })
 }
