@@ -29,7 +29,7 @@ class Collector:
         for path in sorted(paths, key=lambda path: path.stat().st_mtime_ns):
             content = path.read_bytes()
             # The gate repeats a few tests there, which is no exploration of its own.
-            if content not in self.seen and path.parent.name != "repeat":
+            if content not in self.seen and path.parent.name.partition("-")[0] != "repeat":
                 self.seen.add(content)
                 self.texts.append(self.make_portable(gzip.decompress(content).decode()))
                 self.endings.append(ROLLOUT if path.name == ROLLOUT else "json.gz")

@@ -1,0 +1,12 @@
+import json
+
+from kit.lists import jobs
+
+import redis
+
+store = redis.Redis("redis")
+for job in jobs(store):
+    if json.loads(job).get("type") == "tag":
+        store.sadd("tags", "new")
+    else:
+        store.incr("parcels")
