@@ -36,7 +36,8 @@ pub enum AcceptedFileError {
     Unreadable(FileError),
     #[error("{} is not a valid accepted file for this command: {cause}", .path.display())]
     #[diagnostic(help(
-        "correct that line; if another command wrote the file, pass a different one"
+        "correct that line; if another command wrote the file, give `--accept` and `--check` a \
+         different one"
     ))]
     Invalid { path: PathBuf, cause: String },
     #[error("cannot read {}: {format}", .path.display())]
