@@ -161,9 +161,6 @@ impl FileLogWriter {
         if let Some((subject, word)) = parse_report(&path) {
             return self.note_report(process, subject, word);
         }
-        if usage == FileUse::Read {
-            rehearsal_core::settings::observe_opened(&path);
-        }
         let extension = path.extension().and_then(OsStr::to_str);
         let is_source = extension.is_some_and(|extension| SOURCES.contains(&extension));
         let key = (process, path);

@@ -81,6 +81,14 @@ pub(super) fn noted_calls() -> impl Iterator<Item = c_long> {
     reads.chain(writes).chain(REMAPPING_CALLS)
 }
 
+/// Returns the numbers of those calls that can open a file for reading.
+pub(super) fn opening_calls() -> impl Iterator<Item = c_long> {
+    let reads = FILE_CALLS
+        .iter()
+        .filter(|call| call.usage != Some(FileUse::Checked));
+    reads.map(|call| call.number)
+}
+
 /// Returns the absolute paths that `request` names, each with its use.
 ///
 /// # Errors

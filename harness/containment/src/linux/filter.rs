@@ -8,7 +8,7 @@ use std::mem::offset_of;
 use nix::errno::Errno;
 use nix::libc::{self, c_int, c_long, seccomp_data, sock_filter};
 
-use super::files::noted_calls;
+use super::files::{noted_calls, opening_calls};
 use super::sockets::Access;
 use super::writes::{Action, WRITE_FLAGS, write_calls};
 use crate::policy::Table;
@@ -108,6 +108,9 @@ pub(super) fn program_for(access: Access, table: &Table) -> nix::Result<Vec<sock
             (libc::SYS_statx, is_open_file(2), libc::SECCOMP_RET_ALLOW),
         ]);
         rules.extend(noted_calls().map(|call| (call, names_file(call), NOTIFY)));
+    } else if !table.is_isolated {
+        // Any file that a process opens may have secrets.
+        rules.extend(opening_calls().map(|call| (call, When::Always, NOTIFY)));
     }
     if table.files.is_some() {
         rules.extend(write_calls().map(|call| {

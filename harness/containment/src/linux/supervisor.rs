@@ -25,7 +25,7 @@ use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
 use super::writes::{Write, WriteCall};
-use crate::file_log::{FileLog, FileLogWriter};
+use crate::file_log::{FileLog, FileLogWriter, FileUse};
 use crate::hooks::SocketWrite;
 use crate::policy::{Route, Transport};
 use crate::scope::{Event, Routes};
@@ -174,8 +174,14 @@ impl Supervisor {
         let routes = self.shared.routes.clone();
         let table = routes.table();
         let caller = Caller::open(request.thread, &self.inspector).ok();
+        let uses = caller.as_ref().and_then(|own| uses(request, own).ok());
+        for (path, usage) in uses.iter().flatten() {
+            if *usage == FileUse::Read {
+                rehearsal_core::settings::observe_opened(path);
+            }
+        }
         if let Some(log) = &mut self.file_log {
-            match caller.as_ref().and_then(|own| uses(request, own).ok()) {
+            match uses {
                 Some(uses) => {
                     let process = self.processes.entry(request.thread).or_insert_with(|| {
                         let process = caller.as_ref().and_then(|caller| caller.process().ok());
