@@ -196,7 +196,10 @@ impl Behavior {
         baseline.record_comparison(manifest, &mut coverage);
         let uncompared = uncompared::find(manifest, flows, &coverage);
         coverage.gaps.extend(uncompared);
-        coverage.gaps.extend(uncompared::find_files(baseline));
+        let runs = baseline.workloads.values().flat_map(|one| &one.runs);
+        coverage
+            .gaps
+            .extend(uncompared::find_files(runs, &baseline.filter));
         coverage.add_file_access(file_access);
         if baseline.has_unawaited_job {
             coverage.gaps.push(Gap::NotAwaited);

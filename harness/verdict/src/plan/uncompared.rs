@@ -10,9 +10,10 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::state::is_file_address;
 use rehearsal_manifest::{Manifest, Provide, protocol};
 
-use crate::behavior::baseline::Baseline;
+use crate::compare::Filter;
 use crate::model::coverage::{Coverage, Gap};
 use crate::model::flow::{CallKind, Flow, FlowCall};
+use crate::recording::control::FaultFree;
 
 /// Returns the dependencies that are written but not compared, the servers without a proxy, and the
 /// addresses of `network.allow`. `coverage` must already say what is compared.
@@ -38,14 +39,13 @@ pub(crate) fn find(manifest: &Manifest, flows: &[Flow], coverage: &Coverage) -> 
 }
 
 /// Returns the real files that the fault-free runs have changed, unless the manifest ignores them.
-pub(crate) fn find_files(baseline: &Baseline) -> Option<Gap> {
-    let runs = baseline
-        .workloads
-        .values()
-        .flat_map(|workload| &workload.runs);
+pub(crate) fn find_files<'a>(
+    runs: impl Iterator<Item = &'a FaultFree>,
+    filter: &Filter,
+) -> Option<Gap> {
     let paths = runs.flat_map(|run| &run.file_access.uncompared);
     let paths: BTreeSet<String> = paths
-        .filter(|path| !baseline.filter.ignores(path))
+        .filter(|path| !filter.ignores(path))
         .cloned()
         .collect();
     (!paths.is_empty()).then_some(Gap::UncomparedFiles(paths))
