@@ -1,6 +1,5 @@
 """Adds each order to a total. Its arguments choose whether that is atomic, and what makes a race hard to get."""
 import fcntl
-import json
 import os
 import sys
 import time
@@ -16,15 +15,22 @@ if "leader" in sys.argv:
     print("ready", flush=True)
     fcntl.flock(leader, fcntl.LOCK_EX)
 
-while True:
-    order = server.blmove("orders", "working", 1, "LEFT", "RIGHT")
-    if not order:
-        continue
-    time.sleep(1.5)
+
+def add():
     total = int(server.get("total") or 0)
     if "atomic" in sys.argv:
         server.incr("total")
     else:
         server.set("total", total + 1)
-    server.sadd("done", json.loads(order)["id"])
+
+
+while True:
+    order = server.blmove("orders", "working", 1, "LEFT", "RIGHT")
+    if not order:
+        continue
+    time.sleep(1.5)
+    try:
+        add()
+    except redis.TimeoutError:
+        add()
     server.lrem("working", 1, order)
