@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use nix::unistd::Uid;
+use rehearsal_core::redact::printable;
 use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{Notes, Project, RunInfo, Shared, StepError, StepLibrary};
 use rehearsal_manifest::Manifest;
 use rehearsal_process::{DriverKind, Variables, WatchdogCommand};
-use rehearsal_run::Interrupt;
+use rehearsal_run::{Interrupt, Origin};
 
 use crate::helper::WATCHDOG;
 use crate::steps::{self, ScenarioWorld};
@@ -239,6 +240,13 @@ impl Suite {
 }
 
 impl Project for Suite {
+    fn origin(&self, run: &RunInfo, selection: &[String]) -> Option<Origin> {
+        // An unknown driver is reported when the run starts.
+        let driver = self.driver(run).ok()?.to_string();
+        let selection = selection.iter().map(|word| printable(word)).collect();
+        Some(Origin::new(&self.manifest.path, driver, selection))
+    }
+
     fn warnings(&self) -> Vec<String> {
         let manifest = &self.manifest;
         let mut warnings = manifest.warnings.clone();

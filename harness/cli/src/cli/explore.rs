@@ -103,7 +103,7 @@ pub(super) fn explore(
         None => arguments.scope.clone(),
     };
     let selection = scope.describe(arguments.point.as_deref());
-    let info = Arc::new(system.new_tested_run(&suite, scope.seed, selection));
+    let info = Arc::new(system.new_tested_run(&suite, scope.seed, &selection));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let _directory = create_run_directory(&info)?;
     // `done` has the results of the run that `--resume` continues, if any.

@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use rehearsal::internal::suite::Suite;
-use rehearsal_core::redact::printable;
-use rehearsal_gherkin::{RunInfo, new_run_id};
+use rehearsal_gherkin::{Project as _, RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
+use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile, read_accepted, write_file};
-use rehearsal_run::{Exit, Origin};
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
 
@@ -75,18 +74,9 @@ impl SystemArguments {
 
     /// Like [`Self::new_run`], for a run of `suite` whose reports say what it has tested. `selection` has the
     /// arguments that choose its tests.
-    pub(super) fn new_tested_run(
-        &self,
-        suite: &Suite,
-        seed: u64,
-        selection: Vec<String>,
-    ) -> RunInfo {
+    pub(super) fn new_tested_run(&self, suite: &Suite, seed: u64, selection: &[String]) -> RunInfo {
         let run = self.new_run(&suite.manifest().name, seed);
-        let selection = selection.iter().map(|word| printable(word)).collect();
-        // An unknown driver is reported when the run starts.
-        let driver = suite.driver(&run).ok();
-        let origin =
-            driver.map(|driver| Origin::new(&self.manifest.path(), driver.to_string(), selection));
+        let origin = suite.origin(&run, selection);
         RunInfo { origin, ..run }
     }
 

@@ -116,8 +116,8 @@ pub(super) fn rollout(
     let selection = request.from.iter().cloned().chain(jobs);
     let selection = selection
         .chain(arguments.shard.map(Shard::to_arg))
-        .collect();
-    let info = Arc::new(system.new_tested_run(&suite, 1, selection));
+        .collect::<Vec<_>>();
+    let info = Arc::new(system.new_tested_run(&suite, 1, &selection));
     let _directory = create_run_directory(&info)?;
     write_shard_file(suite.manifest(), &request, &info)?;
     let (mut options, _) = route(requests, system, console);

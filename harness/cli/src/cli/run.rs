@@ -125,7 +125,7 @@ pub(super) fn run(
         real_time: arguments.real_time,
         ..arguments
             .system
-            .new_tested_run(&project, arguments.seed, arguments.selection.to_args())
+            .new_tested_run(&project, arguments.seed, &arguments.selection.to_args())
     });
     let mut shard = arguments
         .selection

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_run::Interrupt;
+use rehearsal_run::{Interrupt, Origin};
 
 use super::world::{Notes, RunInfo, World};
 use crate::{StepError, StepLibrary};
@@ -42,6 +42,12 @@ pub trait Project: Send + Sync + 'static {
     /// Returns the name of the system under test.
     fn system(&self) -> String {
         String::new()
+    }
+
+    /// Returns what the reports of `run` say was tested. `selection` has the arguments that choose its tests.
+    fn origin(&self, run: &RunInfo, selection: &[String]) -> Option<Origin> {
+        let _ = (run, selection);
+        None
     }
 
     /// Returns configuration warnings to show before the run.

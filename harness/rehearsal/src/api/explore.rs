@@ -8,7 +8,7 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_explore::{ExploreError, Outcomes};
 use rehearsal_gherkin::report::{RerunCommand, describe_errors};
-use rehearsal_gherkin::{Evidence, Project as _, RunEvent, RunInfo, RunOptions, with_shared};
+use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, RunOptions, with_shared};
 use rehearsal_run::{Exit, Interrupt};
 use rehearsal_verdict::{
     Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Rerun, Summary,
@@ -97,6 +97,29 @@ impl ExploreOptions {
     pub fn jobs(mut self, count: usize) -> Self {
         self.jobs = Some(count);
         self
+    }
+
+    /// Returns the arguments of `rehearse explore` that choose the same tests.
+    fn describe_selection(&self, point: Option<&str>) -> Vec<String> {
+        let faults = self.faults.as_ref().map(|faults| {
+            let names: Vec<_> = faults.iter().map(ToString::to_string).collect();
+            format!("--fault={}", names.join(","))
+        });
+        let arguments = [
+            faults,
+            self.pairs.map(|_| "--depth=2".to_owned()),
+            self.pairs.map(|count| format!("--pairs={count}")),
+            self.messages.map(|count| format!("--messages={count}")),
+            self.every_time.then(|| "--times=every".to_owned()),
+            self.thorough.then(|| "--thorough".to_owned()),
+            self.real_time.then(|| "--real-time".to_owned()),
+            point.map(|id| format!("--point={id}")),
+        ];
+        let processes = self
+            .processes
+            .iter()
+            .map(|name| format!("--process={name}"));
+        processes.chain(arguments.into_iter().flatten()).collect()
     }
 
     /// Adds these options to `request`. `point` is the ID of the only test to run.
@@ -214,10 +237,11 @@ impl Exploration {
         };
         let started = Instant::now();
         let is_complete = false;
-        let (run, _directory) = test_target::new_run(target, suite.system(), is_complete);
         let point = std::env::var(POINT_VARIABLE)
             .ok()
             .filter(|id| !id.is_empty());
+        let selection = options.describe_selection(point.as_deref());
+        let (run, _directory) = test_target::new_run(target, &*suite, &selection, is_complete);
         let (explored, mut evidence) = explore(&suite, &run, options, point.clone(), interrupt);
         let summary = explored.as_ref().map(|explored| {
             let rerun = Rerun::Test {

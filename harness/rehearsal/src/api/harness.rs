@@ -311,7 +311,8 @@ impl Harness {
         let library = library.compile().into_diagnostic()?;
         let plan = Plan::new(&feature.scenarios, &library, self.target.seed)?;
         let is_complete = false;
-        let (run, _directory) = test_target::new_run(&self.target, suite.system(), is_complete);
+        let (run, _directory) =
+            test_target::new_run(&self.target, &*suite, &[name.to_owned()], is_complete);
         let mut limits = suite.limits();
         limits.step = limits.scenario;
         let options = RunOptions::new(Some(NonZeroUsize::MIN), limits);

@@ -37,6 +37,21 @@ pub(super) enum ArgumentError {
 }
 
 impl TestOptions {
+    /// Returns the arguments that choose the tests.
+    pub(super) fn describe_selection(&self) -> Vec<String> {
+        let flags = [
+            (self.exact, "--exact"),
+            (self.ignored, "--ignored"),
+            (self.include_ignored, "--include-ignored"),
+        ];
+        let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
+        let mut arguments = self.filters.clone();
+        arguments.extend(flags.map(|(_, flag)| flag.to_owned()));
+        arguments.extend(self.skips.iter().map(|name| format!("--skip={name}")));
+        arguments.extend(self.tags.iter().map(|tags| format!("--tags={tags}")));
+        arguments
+    }
+
     pub(super) fn parse(words: impl Iterator<Item = String>) -> Result<Self, ArgumentError> {
         let mut arguments = Self::default();
         let mut words = words;

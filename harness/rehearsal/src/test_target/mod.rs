@@ -208,7 +208,8 @@ fn try_run<P: Project>(
         let options = RunOptions::new(arguments.threads, project.limits());
         let (run, _directory) = new_run(
             target,
-            project.system(),
+            &*project,
+            &arguments.describe_selection(),
             others.is_empty() && ignored.is_empty(),
         );
         let mut reports = report_options(target, rerun_command).into_reports(&run);
@@ -308,23 +309,25 @@ fn list(names: &[String], terse: bool, out: &mut dyn Write) -> io::Result<()> {
 /// report fails too, with an error that has the path.
 pub(crate) fn new_run(
     target: &Target,
-    system: String,
+    project: &impl Project,
+    selection: &[String],
     is_complete: bool,
 ) -> (Arc<RunInfo>, Option<RunDirectory>) {
     let id = new_run_id();
-    let run = Arc::new(RunInfo {
+    let mut run = RunInfo {
         directory: target.reports.join(id.as_str()),
         id,
-        system,
+        system: project.system(),
         is_full_suite: is_complete,
         seed: target.seed,
         real_time: false,
         no_cache: false,
         driver: None,
         origin: None,
-    });
+    };
+    run.origin = project.origin(&run, selection);
     let directory = RunDirectory::create(&run.directory).ok();
-    (run, directory)
+    (Arc::new(run), directory)
 }
 
 pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOptions {
