@@ -282,6 +282,14 @@ impl Dependencies {
         }
     }
 
+    /// Makes the result of `prepare` the starting state again, so that another sample can be loaded.
+    pub(super) fn forget_load(&self) {
+        self.files.forget_load();
+        if let Some((_, database)) = self.main_database() {
+            database.forget_load();
+        }
+    }
+
     /// Reads all rows of the database that samples describe.
     pub(super) async fn dump(&self) -> Result<Tables, DependencyError> {
         let Some((name, database)) = self.main_database() else {

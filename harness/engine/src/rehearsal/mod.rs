@@ -581,6 +581,9 @@ impl Rehearsal {
                 || !planned.contains(&(process.role.clone(), process.instance))
         };
         self.processes.retire(must_go).await;
+        if plan.defers_sample() {
+            self.dependencies.forget_load();
+        }
         saved.restore(&self.dependencies).await?;
         let has_worked = self.history().read(|entries| {
             let events = entries.iter().rev().map(|entry| &entry.event);

@@ -488,20 +488,26 @@ pub(crate) async fn end_all(
     Ok(checked.collect::<Result<_, _>>()?)
 }
 
-/// Ends a fault-free run, and keeps its processes if they have a saved state. Returns `None` unless it has passed.
+/// Ends a fault-free run, and keeps its processes if they have a saved state and the run has passed.
 pub(crate) async fn end_keeping(
     manifest: &Manifest,
     deployment: Deployment,
     result: Result<Unchecked, RehearsalError>,
-) -> Option<(FaultFree, Option<Paused>)> {
+) -> Result<(FaultFree, Option<Paused>), ExploreError> {
     let (conclusion, problems) = conclude(result.as_ref());
     let unfit = Some(Vec::new());
     let (ended, paused) = deployment.end_test(conclusion, problems, unfit).await;
-    if let Ok(Ok(run)) = result.map(|result| result.check(manifest, ended)) {
-        return Some((run, paused));
+    let result = result.map_err(ExploreError::from);
+    match (
+        result.and_then(|result| Ok(result.check(manifest, ended)?)),
+        paused,
+    ) {
+        (Err(error), Some(paused)) => {
+            paused.end().await;
+            Err(error)
+        }
+        (run, paused) => Ok((run?, paused)),
     }
-    paused?.end().await;
-    None
 }
 
 fn conclude(result: Result<&Unchecked, &RehearsalError>) -> (Conclusion, Vec<String>) {

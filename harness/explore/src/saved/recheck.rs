@@ -169,7 +169,10 @@ impl Checker {
         let mut uses = uses.unwrap_or_default();
         let is_warm = paused.is_some();
         let run = self.run(control, processes, paused, &uses.log).await;
-        let (run, paused) = run.ok_or_else(|| Departure::Fails.to_string())?;
+        let (run, paused) = run.map_err(|error| {
+            tracing::debug!(kind = control.load.kind, is_warm, error, "cannot recheck");
+            Departure::Fails.to_string()
+        })?;
         let notes = uses.take_new();
         self.warm = paused.map(|paused| (paused, uses));
         let departure = comparable(&run).map_or(Some(Departure::Fails), |run| {
@@ -198,14 +201,14 @@ impl Checker {
         }
     }
 
-    /// Returns `None` if the run does not pass. The control runs that follow then report why.
+    /// The error is only for the log, because the control runs that follow report their own.
     async fn run(
         &self,
         control: &Serial,
         processes: Processes,
         paused: Option<Paused>,
         log: &FileLog,
-    ) -> Option<(FaultFree, Option<Paused>)> {
+    ) -> Result<(FaultFree, Option<Paused>), String> {
         let context = &self.context;
         let setup = Setup::of(control);
         let name = setup.name.replace("fault-free", "recheck");
@@ -217,23 +220,24 @@ impl Checker {
             plan.defer_sample();
         }
         let load = &control.load;
-        let deployment = match paused {
-            Some(paused) => context
-                .resume(paused, &name, &title, &plan, load)
-                .await
-                .ok(),
-            None => context
-                .start(Part::Controls, &name, &title, &plan, load)
-                .await
-                .ok(),
+        let started = match paused {
+            Some(paused) => {
+                let resumed = context.resume(paused, &name, &title, &plan, load).await;
+                resumed.map_err(|reason| reason.to_string())
+            }
+            None => {
+                let started = context.start(Part::Controls, &name, &title, &plan, load);
+                started.await.map_err(|error| error.to_string())
+            }
         };
-        let deployment = Deployment::into_control(deployment?);
+        let deployment = started.map(Deployment::into_control)?;
         let submit = async {
             if is_shared {
                 deployment.wait_until_steady().await?;
-                if !deployment.is_warm() {
-                    // Without a saved state, the next kind only gets processes of its own.
-                    let _ = deployment.save_state().await;
+                if !deployment.is_warm()
+                    && let Err(reason) = deployment.save_state().await
+                {
+                    tracing::debug!(%reason, "the next kind needs processes of its own");
                 }
                 deployment.rehearsal().load_sample(&plan).await?;
             }
@@ -242,7 +246,8 @@ impl Checker {
             Ok(results.remove(0))
         };
         let result = submit.await;
-        end_keeping(context.manifest(), deployment, result).await
+        let ended = end_keeping(context.manifest(), deployment, result).await;
+        ended.map_err(|error| error.to_string())
     }
 }
 

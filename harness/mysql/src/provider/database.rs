@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
 use rehearsal_core::catalog::Catalog;
@@ -45,12 +45,16 @@ pub(super) struct Database {
     pool: Pool,
     start: Snapshot,
     /// Replaces `start` once the rows of a sample have been loaded.
-    loaded: OnceLock<Snapshot>,
+    loaded: Mutex<Option<Snapshot>>,
     proxy_state: Shared,
     counters: Counters,
 }
 
 impl Database {
+    fn loaded(&self) -> MutexGuard<'_, Option<Snapshot>> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Sets up the database and takes the snapshot that later states are compared with.
     ///
     /// On a shared server, the rehearsal gets a copy of the *template*, which is the database that
@@ -109,7 +113,7 @@ impl Database {
             has_own_server: !request.shared,
             pool,
             start,
-            loaded: OnceLock::new(),
+            loaded: Mutex::default(),
             proxy_state,
             counters: Counters::default(),
         })
@@ -163,7 +167,7 @@ impl Lease for Database {
             let now = snapshot(&self.pool, &self.name, self.has_own_server).await;
             Ok(now
                 .map_err(|error| error.to_string())?
-                .changes_since(self.loaded.get().unwrap_or(&self.start)))
+                .changes_since(self.loaded().as_ref().unwrap_or(&self.start)))
         })
     }
 
@@ -252,9 +256,13 @@ impl SqlDatabase for Database {
             super::rows::load(&self.pool, tables, shift).await?;
             let loaded = snapshot(&self.pool, &self.name, self.has_own_server).await;
             let loaded = loaded.map_err(|error| LoadError::Failed(error.to_string()))?;
-            self.loaded.get_or_init(|| loaded);
+            *self.loaded() = Some(loaded);
             Ok(())
         })
+    }
+
+    fn forget_load(&self) {
+        *self.loaded() = None;
     }
 
     fn restore<'a>(&'a self, tables: &'a Tables) -> BoxFuture<'a, Result<(), LoadError>> {

@@ -334,6 +334,10 @@ impl SqlDatabase for Database {
         })
     }
 
+    fn forget_load(&self) {
+        self.state.forget_rebase();
+    }
+
     fn restore<'a>(&'a self, tables: &'a Tables) -> BoxFuture<'a, Result<(), LoadError>> {
         Box::pin(super::rows::restore(&self.pool, tables))
     }

@@ -14,7 +14,7 @@ mod counters;
 mod json;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::state::{Store, StoreKind};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
@@ -489,7 +489,7 @@ pub(super) struct StateReader {
     /// The counters after the harness has advanced the sequences.
     advanced: Mutex<Option<Arc<Counters>>>,
     /// Replaces `baseline` once the rows of a sample have been loaded.
-    own_baseline: OnceLock<Baseline>,
+    own_baseline: Mutex<Option<Arc<Baseline>>>,
 }
 
 impl StateReader {
@@ -499,7 +499,7 @@ impl StateReader {
             baseline,
             session: Mutex::default(),
             advanced: Mutex::default(),
-            own_baseline: OnceLock::new(),
+            own_baseline: Mutex::default(),
         }
     }
 
@@ -513,8 +513,19 @@ impl StateReader {
             .map(|prepared| (prepared, prepared.relation.all_pages()))
             .collect();
         baseline.load(&all).await?;
-        self.own_baseline.get_or_init(|| baseline);
+        *self.own_baseline() = Some(Arc::new(baseline));
         Ok(())
+    }
+
+    /// Makes later snapshots report the changes since the template again.
+    pub(super) fn forget_rebase(&self) {
+        *self.own_baseline() = None;
+    }
+
+    fn own_baseline(&self) -> MutexGuard<'_, Option<Arc<Baseline>>> {
+        self.own_baseline
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes later snapshots count the use of sequences from their current values.
@@ -530,15 +541,15 @@ impl StateReader {
         self.advanced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn baseline(&self) -> &Baseline {
-        self.own_baseline.get().unwrap_or(&self.baseline)
+    fn baseline(&self) -> Arc<Baseline> {
+        Arc::clone(self.own_baseline().as_ref().unwrap_or(&self.baseline))
     }
 
     async fn take_session(&self) -> sqlx::Result<Session> {
         let idle = self.session().take();
         match idle {
             Some(session) => Ok(session),
-            None => Session::open(&self.options, self.baseline()).await,
+            None => Session::open(&self.options, &self.baseline()).await,
         }
     }
 
@@ -561,7 +572,7 @@ impl StateReader {
         let mut session = self.take_session().await?;
         let advanced = self.advanced().clone();
         let start = advanced.as_deref().unwrap_or(&baseline.counters);
-        let stores = session.snapshot(baseline, start).await?;
+        let stores = session.snapshot(&baseline, start).await?;
         *self.session() = Some(session);
         Ok(stores)
     }

@@ -312,10 +312,13 @@ pub trait SqlDatabase: Send + Sync {
     /// Reads all rows.
     fn dump(&self) -> BoxFuture<'_, Result<Tables, String>>;
 
-    /// Replaces the rows of `tables`, before any process has started. [`Lease::state`] then reports the
+    /// Replaces the rows of `tables`, before any job has run. [`Lease::state`] then reports the
     /// changes since this call.
     fn load<'a>(&'a self, tables: &'a Tables, shift: Shift)
     -> BoxFuture<'a, Result<(), LoadError>>;
+
+    /// Makes [`Lease::state`] report the changes since `prepare` again, as before any [load](Self::load).
+    fn forget_load(&self);
 
     /// Replaces the rows of `tables` with those from an earlier [dump](Self::dump), while processes run.
     fn restore<'a>(&'a self, tables: &'a Tables) -> BoxFuture<'a, Result<(), LoadError>>;

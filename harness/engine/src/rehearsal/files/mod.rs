@@ -59,7 +59,6 @@ struct Saved {
     own: SavedFiles,
     view: SavedFiles,
     written: BTreeSet<PathBuf>,
-    has_sample: bool,
 }
 
 impl Files {
@@ -263,6 +262,11 @@ impl Files {
         Ok(())
     }
 
+    /// Makes [`Self::read`] report the files of a sample as changes again.
+    pub(super) fn forget_load(&self) {
+        *self.loaded() = None;
+    }
+
     fn loaded(&self) -> MutexGuard<'_, Option<Difference>> {
         self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -363,7 +367,6 @@ impl Files {
             own: SavedFiles::read(&Tree::new("/"), self.own_changes())?,
             view: view.transpose()?.unwrap_or_default(),
             written: written.collect(),
-            has_sample: self.loaded().is_some(),
         };
         self.saved.get_or_init(|| saved);
         Ok(())
@@ -385,7 +388,6 @@ impl Files {
         if let Some(files) = &self.confinement {
             files.reset_written(saved.written.clone());
         }
-        self.loaded().take_if(|_| !saved.has_sample);
         Ok(())
     }
 
