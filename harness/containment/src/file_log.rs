@@ -181,6 +181,11 @@ impl FileLogWriter {
         }
     }
 
+    /// Notes that the process with the ID `process` starts another program, which may have no hook.
+    pub fn note_exec(&mut self, process: i32) {
+        self.sources.retain(|(own, _), _| *own != process);
+    }
+
     fn note_report(&mut self, process: i32, path: &Path, word: &str) {
         let explained = match word {
             "loaded" => {
@@ -235,6 +240,19 @@ mod tests {
             let uses = [&uses[..], &[further]].concat();
             assert!(!note_of("/app/jobs.py", &uses).is_explained());
         }
+    }
+
+    #[test]
+    fn a_report_does_not_explain_the_next_program_of_its_process() {
+        let log = FileLog::default();
+        let mut writer = FileLogWriter::new(log.clone());
+        let is_explained = || log.notes().unwrap()[Path::new("/jobs.py")].is_explained();
+        writer.note(1, "/jobs.py".into(), Checked);
+        writer.note(1, "/jobs.py/.rehearse/loaded".into(), Checked);
+        writer.note_exec(1);
+        assert!(is_explained());
+        writer.note(1, "/jobs.py".into(), Checked);
+        assert!(!is_explained());
     }
 
     #[test]

@@ -187,6 +187,9 @@ impl Supervisor {
                         let process = caller.as_ref().and_then(|caller| caller.process().ok());
                         process.unwrap_or(request.thread)
                     });
+                    if matches!(request.call, libc::SYS_execve | libc::SYS_execveat) {
+                        log.note_exec(*process);
+                    }
                     for (path, usage) in uses {
                         log.note(*process, path, usage);
                     }
