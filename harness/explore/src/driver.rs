@@ -22,6 +22,7 @@ use crate::error::ExploreError;
 use crate::exploration::Exploration;
 use crate::observe::control::loads;
 use crate::observe::recorder::{FirstRuns, Recorder, SavedRecording, run_first_controls, run_jobs};
+use crate::recheck;
 use crate::results::{OutcomeLog, Outcomes, save_recording};
 use crate::run::pool::Pool;
 use crate::run::tester::{Tested, Tester, run_concurrent};
@@ -124,7 +125,7 @@ fn run(
         && !earlier.reuse.kinds.is_empty()
     {
         on_progress(Progress::Recheck);
-        saved.recheck(request, earlier, interrupt)?;
+        recheck::check_reuse(environment, request, saved, earlier, interrupt)?;
     }
     let (mut recording, prepared) = loop {
         let reuse = earlier.as_ref().map(|earlier| &earlier.reuse);

@@ -16,7 +16,8 @@
 //! | `rollout` | Makes the runs in which two versions meet |
 //! | `source` | Finds the source line of each call |
 //! | `results` | Writes and reads the files of a run |
-//! | `saved` | Keeps results between runs, and decides which are still valid |
+//! | `saved` | Keeps results between runs, and decides whose inputs have changed |
+//! | `recheck` | Makes the control runs that confirm the other saved results |
 
 #![allow(
     clippy::redundant_closure_for_method_calls,
@@ -27,6 +28,7 @@ mod driver;
 mod error;
 mod exploration;
 mod observe;
+mod recheck;
 mod results;
 pub mod rollout;
 mod run;

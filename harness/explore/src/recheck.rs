@@ -11,33 +11,84 @@ use std::sync::{Arc, LazyLock};
 use regex::{Captures, Regex};
 use rehearsal_core::evidence::interned;
 use rehearsal_core::redact::redactor;
-use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_engine::rehearsal::{Environment, RehearsalError};
 use rehearsal_inputs::{Checkout, FileLog, FileNotes, Inputs};
+use rehearsal_manifest::Version;
 use rehearsal_run::{Interrupt, Slot};
-use rehearsal_verdict::Recording;
 use rehearsal_verdict::behavior::recheck::{Departure, SavedControls};
 use rehearsal_verdict::model::reuse::Kind;
 use rehearsal_verdict::recording::control::{FaultFree, Serial};
+use rehearsal_verdict::{Recording, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use super::batch::Batch;
-use super::sample::{ISO_TIME, is_token};
 use crate::error::ExploreError;
-use crate::observe::recorder::run_jobs;
+use crate::observe::recorder::{SavedRecording, new_context, run_jobs};
 use crate::observe::serial::{Setup, end_keeping, submit_all};
+use crate::saved::sample::{ISO_TIME, is_token};
+use crate::saved::{Batch, Earlier, Saved};
 use crate::system::deployment::{Context, Deployment, Paused};
 use crate::system::timings::Part;
 
 /// A start takes about as long as the control runs of this many kinds on warm processes.
 const KINDS_PER_START: usize = 6;
 
-/// Returns those of `kinds` that must run again, each with the cause. `context` has the version to run.
+/// Makes each kind that `earlier` would reuse run again, unless a new control run agrees with its saved ones.
 ///
 /// # Errors
 /// If the run is interrupted.
-pub(super) fn find_changes(
+pub(crate) fn check_reuse(
+    environment: &Arc<Environment>,
+    request: &Request,
+    saved: &Saved,
+    earlier: &mut Earlier<SavedRecording>,
+    interrupt: &Interrupt,
+) -> Result<(), ExploreError> {
+    let (context, _) = new_context(environment, request);
+    let batches = saved.batches();
+    let reuse = &mut earlier.reuse;
+    let check =
+        |recording: &_| find_changes(&context, recording, &batches, &reuse.kinds, interrupt);
+    for (kind, cause) in earlier.results.inspect(check)? {
+        reuse.rerun(&kind, cause);
+        reuse.changed.insert(kind);
+    }
+    Ok(())
+}
+
+/// Returns the `kinds` whose saved results are valid for both versions of the manifest, as a control run of each
+/// version confirms. Such a kind runs the same code with the same packages in both.
+///
+/// # Errors
+/// If the run is interrupted.
+pub(crate) fn find_unchanged(
+    environment: &Arc<Environment>,
+    request: &Request,
+    mut kinds: BTreeSet<Kind>,
+    interrupt: &Interrupt,
+) -> Result<BTreeSet<Kind>, ExploreError> {
+    let saved = Saved::new(environment, "explore", request);
+    let Ok((batches, recording)) = saved.and_then(|saved| saved.load_for_versions(&mut kinds))
+    else {
+        return Ok(BTreeSet::new());
+    };
+    for version in Version::BOTH {
+        let request = Request {
+            directory: request.directory.join(version.to_string()),
+            ..request.clone()
+        };
+        let (mut context, _) = new_context(environment, &request);
+        context.version = version;
+        for (kind, _) in find_changes(&context, &recording, &batches, &kinds, interrupt)? {
+            kinds.remove(&kind);
+        }
+    }
+    Ok(kinds)
+}
+
+/// Returns those of `kinds` that must run again, each with the cause. `context` has the version to run.
+fn find_changes(
     context: &Context,
     saved: &Recording,
     batches: &Arc<Vec<Batch>>,
@@ -220,15 +271,12 @@ impl Checker {
             plan.defer_sample();
         }
         let load = &control.load;
-        let started = match paused {
-            Some(paused) => {
-                let resumed = context.resume(paused, &name, &title, &plan, load).await;
-                resumed.map_err(|reason| reason.to_string())
-            }
-            None => {
-                let started = context.start(Part::Controls, &name, &title, &plan, load);
-                started.await.map_err(|error| error.to_string())
-            }
+        let started = if let Some(paused) = paused {
+            let resumed = context.resume(paused, &name, &title, &plan, load).await;
+            resumed.map_err(|reason| reason.to_string())
+        } else {
+            let started = context.start(Part::Controls, &name, &title, &plan, load);
+            started.await.map_err(|error| error.to_string())
         };
         let deployment = started.map(Deployment::into_control)?;
         let submit = async {

@@ -29,8 +29,8 @@ use rehearsal_verdict::{FaultKind, JudgeError, Request};
 use crate::error::ExploreError;
 use crate::observe::control::run_controls;
 use crate::observe::recorder::{new_context, run_jobs};
+use crate::recheck;
 use crate::results::{read_compressed, write_compressed};
-use crate::saved::Saved;
 use crate::system::deployment::Context;
 use crate::system::file_logs::FileLogs;
 use crate::system::timings::Part;
@@ -298,14 +298,13 @@ fn find_unchanged(
     let manifest = environment.manifest().of(Version::New);
     // The saved results show a new migration only through the files that `prepare` has read.
     let has_unseen_migration = manifest.prepare.is_empty() && !manifest.migration().is_empty();
-    let is_allowed = !environment.ignores_cache() && !has_unseen_migration;
-    let Some(Ok(saved)) = is_allowed.then(|| Saved::new(environment, "explore", request)) else {
+    if environment.ignores_cache() || has_unseen_migration {
         return Ok(BTreeSet::new());
-    };
+    }
     let name = |kind: Kind| kind.or_else(|| manifest.messages.kinds.keys().next().cloned());
     let is_selected = |kind: &Kind| name(kind.clone()).is_some_and(|name| selected.contains(&name));
     let kinds = kinds(manifest).into_iter().filter(is_selected).collect();
-    let unchanged = saved.find_unchanged(request, kinds, interrupt)?;
+    let unchanged = recheck::find_unchanged(environment, request, kinds, interrupt)?;
     Ok(unchanged.into_iter().filter_map(name).collect())
 }
 

@@ -14,7 +14,7 @@ pub(super) type Messages = BTreeMap<Kind, Option<String>>;
 
 /// What the results of one run depend on.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Batch {
+pub(crate) struct Batch {
     pub(super) recorded: SystemTime,
     /// A digest for each of `Environment::circumstances`, and for the harness itself.
     pub(super) circumstances: BTreeMap<String, String>,
@@ -26,7 +26,7 @@ pub(super) struct Batch {
 
 impl Batch {
     /// Returns all files that the results of `kind` depend on, if this batch has them.
-    pub(super) fn inputs_of(&self, kind: &Kind) -> Option<[&Inputs; 3]> {
+    pub(crate) fn inputs_of(&self, kind: &Kind) -> Option<[&Inputs; 3]> {
         let is_own = |workload: &&Workload| {
             workload.subject.kind == *kind && workload.subject.against.is_none()
         };

@@ -3,15 +3,14 @@
 //! The unit of reuse is a kind of message, with its control runs and all its tests. A new test is never
 //! compared with an old control run, because the date alone can make them differ.
 //!
-//! A kind is reused if none of its inputs has changed (`batch`), and a new control run agrees (`recheck`).
+//! A kind is reused if none of its inputs has changed (`batch`), and [a new control run](crate::recheck) agrees.
 //!
 //! An entry of the cache is a directory. It has the files of the failed tests, and one compressed file
 //! with two lines: the [`Batch`]es and the results. Each checkout and each choice of options has its own
 //! entry, but a new checkout starts from the newest entry of any other.
 
 mod batch;
-mod recheck;
-mod sample;
+pub(crate) mod sample;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -30,15 +29,14 @@ use rehearsal_inputs::{CacheDirectory, Checkout, FileLog, Inputs, short_digest};
 use rehearsal_manifest::protocol::s3::S3Config;
 use rehearsal_manifest::sample::Sample;
 use rehearsal_manifest::{Manifest, Version};
+use rehearsal_run::Keep;
 use rehearsal_run::shards::copy_files;
-use rehearsal_run::{Interrupt, Keep};
 use rehearsal_verdict::model::kinds::kinds;
 use rehearsal_verdict::model::reuse::{Kind, Reuse};
 use rehearsal_verdict::{Mark, Outcome, Recording, Request, TestPlan};
 
-use self::batch::{Batch, Comparison, Messages, Workload};
-use crate::error::ExploreError;
-use crate::observe::recorder::{SavedRecording, new_context};
+pub(crate) use self::batch::Batch;
+use self::batch::{Comparison, Messages, Workload};
 use crate::system::clock::wall_time;
 use crate::system::file_logs::FileLogs;
 
@@ -202,58 +200,17 @@ impl Saved {
         Ok(Some(Earlier { results, reuse }))
     }
 
-    /// Makes each kind that `earlier` would reuse run again, unless a new control run agrees with its saved ones.
-    ///
-    /// # Errors
-    /// If the run is interrupted.
-    pub(crate) fn recheck(
-        &self,
-        request: &Request,
-        earlier: &mut Earlier<SavedRecording>,
-        interrupt: &Interrupt,
-    ) -> Result<(), ExploreError> {
-        let (_, batches) = self.loaded.as_ref().expect("`earlier` was loaded");
-        let (context, _) = new_context(&self.environment, request);
-        let reuse = &mut earlier.reuse;
-        let check =
-            |saved: &_| recheck::find_changes(&context, saved, batches, &reuse.kinds, interrupt);
-        for (kind, cause) in earlier.results.inspect(check)? {
-            reuse.rerun(&kind, cause);
-            reuse.changed.insert(kind);
-        }
-        Ok(())
+    /// Returns what the results of the last [`Self::load`] depend on.
+    pub(crate) fn batches(&self) -> Arc<Vec<Batch>> {
+        let loaded = self.loaded.as_ref();
+        loaded.map_or_default(|(_, batches)| Arc::clone(batches))
     }
 
-    /// Returns the `kinds` whose saved results are valid for both versions of the manifest, as a control run of
-    /// each version confirms. Such a kind runs the same code with the same packages in both.
+    /// Reads the entry for a rollout, and removes the `kinds` that have other inputs in either version.
     ///
     /// # Errors
-    /// If the run is interrupted.
-    pub(crate) fn find_unchanged(
-        &self,
-        request: &Request,
-        mut kinds: BTreeSet<Kind>,
-        interrupt: &Interrupt,
-    ) -> Result<BTreeSet<Kind>, ExploreError> {
-        let Ok((batches, saved)) = self.load_for_versions(&mut kinds) else {
-            return Ok(BTreeSet::new());
-        };
-        for version in Version::BOTH {
-            let request = Request {
-                directory: request.directory.join(version.to_string()),
-                ..request.clone()
-            };
-            let (mut context, _) = new_context(&self.environment, &request);
-            context.version = version;
-            for (kind, _) in recheck::find_changes(&context, &saved, &batches, &kinds, interrupt)? {
-                kinds.remove(&kind);
-            }
-        }
-        Ok(kinds)
-    }
-
-    /// Reads the entry, and removes the `kinds` that have other inputs in either version. Fails if none is left.
-    fn load_for_versions(
+    /// If no kind is left, or the entry cannot be read.
+    pub(crate) fn load_for_versions(
         &self,
         kinds: &mut BTreeSet<Kind>,
     ) -> io::Result<(Arc<Vec<Batch>>, Recording)> {

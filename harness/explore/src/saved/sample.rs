@@ -19,7 +19,7 @@ const MAX_TOKEN_LEN: usize = 64;
 const TEST_SECONDS: f64 = 60.0;
 
 /// The pattern for a date with a time of day.
-pub(super) const ISO_TIME: &str =
+pub(crate) const ISO_TIME: &str =
     r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d(?::?\d\d)?)?";
 
 /// A date with a time of day, a Unix time, or a word that may be a token.
@@ -94,7 +94,7 @@ impl Masks {
 }
 
 /// Returns whether `word` looks as if it was drawn at random.
-pub(super) fn is_token(word: &str) -> bool {
+pub(crate) fn is_token(word: &str) -> bool {
     let is_uuid = word.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     word.len() <= MAX_TOKEN_LEN && (is_opaque(word) || is_uuid)
 }
