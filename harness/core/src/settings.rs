@@ -227,6 +227,7 @@ mod tests {
 
     #[test]
     fn finds_the_secrets_of_a_settings_file() {
+        let marked = Regex::new(r"\bS\b").unwrap();
         for (file, text) in [
             ("a.json", r#"{"mail": [{"apiKey": "S"}]}"#),
             ("a.json", "{\n  // A comment\n  \"token\": \"S\",\n}"),
@@ -246,7 +247,6 @@ mod tests {
             ("a.toml", "[credentials]\nmail = \"S\""),
             ("a.ini", "[mail]\napi_key = S"),
         ] {
-            let marked = Regex::new(r"\bS\b").unwrap();
             let redactor = redactor_of(file, &marked.replace(text, SECRET));
             assert!(!redactor.text(SECRET).contains(SECRET), "{file}: {text}");
         }

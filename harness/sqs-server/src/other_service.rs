@@ -1,6 +1,6 @@
 //! Recognizes a request for another AWS service.
 //!
-//! An emulator such as LocalStack serves all services on one port, so an application that is set up
+//! An emulator such as `localstack` serves all services on one port, so an application that is set up
 //! for it sends them all here. Such a request must fail with the name of its service.
 
 use std::fmt;

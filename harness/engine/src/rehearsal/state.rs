@@ -86,7 +86,7 @@ fn observe_fields(store: &Store) {
         let observe = |name: &str, value: &Value| match value {
             Value::String(text) => redactor().observe_field(name, text),
             Value::Array(_) | Value::Object(_) => {
-                redactor().observe_field(name, &value.to_string())
+                redactor().observe_field(name, &value.to_string());
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         };

@@ -168,10 +168,10 @@ server.serve_forever()
     #[test]
     fn installs_only_a_file_with_the_pinned_hash() {
         let architecture = std::env::consts::ARCH;
-        let served = tempfile::tempdir().unwrap();
+        let index = tempfile::tempdir().unwrap();
         let python = Command::new("python3")
             .args(["-c", SERVE, VERSION, PYTHON, architecture])
-            .current_dir(&served)
+            .current_dir(&index)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn();

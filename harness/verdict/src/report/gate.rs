@@ -563,20 +563,16 @@ impl AcceptedFindings {
                 let growth = excesses
                     .find(|(trigger, excess)| trigger.class() == *class && excess.is_growth());
                 let status = match (entry, renamed, growth) {
-                    (
-                        ..,
-                        Some((
-                            trigger,
-                            Excess {
-                                accepted, found, ..
-                            },
-                        )),
-                    ) => (
-                        Status::New,
-                        format!(
-                            "{harm}; the damage has grown from {accepted} to {found} under `{trigger}`"
-                        ),
-                    ),
+                    (.., Some((trigger, excess))) => {
+                        let Excess {
+                            accepted, found, ..
+                        } = excess;
+                        let growth = format!("from {accepted} to {found} under `{trigger}`");
+                        (
+                            Status::New,
+                            format!("{harm}; the damage has grown {growth}"),
+                        )
+                    }
                     (Some(entry), ..) if entry.faults.contains(class) => {
                         (Status::Known, entry.reason.clone().unwrap_or_default())
                     }
