@@ -70,7 +70,7 @@ def lint_python(files: list[Path]) -> bool:
     # An imported file may be exempt, and a library may not be installed here.
     mypy += ["--follow-imports=silent", "--ignore-missing-imports"]
     for file in files:
-        is_test = "tests" in file.parts or file.name.startswith("test_")
+        is_test = bool({"tests", "fixtures"} & set(file.parts)) or file.name.startswith("test_")
         # mypy refuses two modules of the same name in one call.
         if not is_test and not is_in_case(file):
             results.append(passes(programs / "mypy", *mypy, file))

@@ -1,9 +1,8 @@
 """Notifies five users and marks each one. The broken form does not read the marks."""
+import redis
 from kit import BROKEN
 from kit.lists import jobs
 from kit.web import http
-
-import redis
 
 store = redis.Redis("redis")
 for job in jobs(store):

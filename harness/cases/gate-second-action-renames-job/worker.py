@@ -1,8 +1,7 @@
 import json
 
-from kit.lists import jobs
-
 import redis
+from kit.lists import jobs
 
 store = redis.Redis("redis")
 for job in jobs(store):

@@ -5,11 +5,10 @@ import sys
 import tomllib
 from pathlib import Path
 
+import redis
 from kit import database
 from kit.lists import jobs
 from kit.web import http
-
-import redis
 
 db = database()
 if "migrate" in sys.argv:
