@@ -1,7 +1,8 @@
 //! Splits a source file into its *top level*, which runs when the file is loaded, and its functions.
 //!
 //! The top level has everything but the bodies of the outermost functions. That includes constants,
-//! decorators, default values, and the name of each function, because other code can look for that.
+//! decorators, default values, and all that other code can learn of a function without running it: its name,
+//! its docstring, and whether it is a generator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -109,6 +110,7 @@ fn cut_bodies(
         let decorated = decorated.filter(|parent| parent.kind() == "decorated_definition");
         let first_line = decorated.unwrap_or(node).start_position().row + 1;
         text.extend(&source[copied..body.start]);
+        text.extend(visible_parts(grammar, node, source));
         copied = body.end;
         let function = Function {
             lines: first_line..=node.end_position().row + 1,
@@ -118,6 +120,41 @@ fn cut_bodies(
     }
     text.extend(&source[copied..statement.end_byte()]);
     text
+}
+
+/// Returns the docstring of `function`, and a mark if it is a generator.
+fn visible_parts(grammar: &Grammar, function: Node<'_>, source: &[u8]) -> Vec<u8> {
+    let Some(body) = function.child_by_field_name("body") else {
+        return Vec::new();
+    };
+    let docstring = first_child(&body).filter(|statement| {
+        let wrappers = [
+            "expression_statement",
+            "parenthesized_expression",
+            "concatenated_string",
+        ];
+        let mut start = std::iter::successors(Some(*statement), first_child);
+        let value = start.find(|node| !wrappers.contains(&node.kind()));
+        value.is_some_and(|node| node.kind() == "string")
+    });
+    let mut parts = docstring.map_or_default(|node| source[node.byte_range()].to_vec());
+    let mut pending = vec![body];
+    while let Some(node) = pending.pop() {
+        if node.kind() == "yield" {
+            parts.extend(b"yield");
+            break;
+        }
+        if !grammar.functions.contains(&node.kind()) {
+            pending.extend(node.named_children(&mut node.walk()));
+        }
+    }
+    parts
+}
+
+fn first_child<'t>(node: &Node<'t>) -> Option<Node<'t>> {
+    let mut cursor = node.walk();
+    let mut children = node.named_children(&mut cursor);
+    children.find(|child| child.kind() != "comment")
 }
 
 /// Returns the bytes after the signature, if `node` is a function.
@@ -169,6 +206,10 @@ def helper(count=1):
             ("return 2", "return 20", false),
             ("LIMIT = 3\n", "LIMIT = 3\n\n# Why\n", false),
             ("class Order", &new_function("def on_error()"), true),
+            ("return 1", "yield 1", false),
+            ("return 3", "log('three')", false),
+            ("return 3", "yield 3", true),
+            ("# First", "# First\n    'Charges once.'", true),
             ("LIMIT = 3", "LIMIT = 4", true),
             ("import mail", "# coding: latin-1\nimport mail", true),
             ("retries=1", "retries=2", true),

@@ -59,8 +59,20 @@ fn a_hook_that_is_found_by_name() {
 
 #[test]
 fn the_source_of_a_function_that_never_runs() {
-    let policy = python("return 'yes' in inspect.getsource(rules.other)");
+    let policy = python("return 'pass' not in inspect.getsource(rules.other)");
+    finds(Python, &policy, RULES, "echo '    pass' >> rules.py");
+}
+
+#[test]
+fn the_docstring_of_a_function_that_never_runs() {
+    let policy = python("return rules.other.__doc__ == 'yes'");
     finds(Python, &policy, RULES, "sed -i s/yes/no/ rules.py");
+}
+
+#[test]
+fn a_function_that_becomes_a_generator() {
+    let policy = python("return not inspect.isgeneratorfunction(rules.other)");
+    finds(Python, &policy, RULES, "echo '    yield' >> rules.py");
 }
 
 #[test]
