@@ -73,7 +73,14 @@ pub(super) fn find<'a, 'p>(
                     is_whole && has_all && kept > 0
                 };
                 let is_free = !accepted.contains(new) && renames.values().all(|taken| taken != new);
-                let rank = (!is_sample, kept, count_entries(*old, *new), Reverse(index));
+                // The effects come first. Otherwise an entry would follow its damage to another action.
+                let likeness = (kept, Reverse(now.len() - kept));
+                let rank = (
+                    !is_sample,
+                    likeness,
+                    count_entries(*old, *new),
+                    Reverse(index),
+                );
                 (fits && is_free).then_some((rank, *new))
             });
         if let Some((_, new)) = candidates.max() {

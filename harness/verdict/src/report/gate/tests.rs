@@ -466,6 +466,18 @@ fn a_new_sample_may_have_a_larger_batch() {
 }
 
 #[test]
+fn an_entry_does_not_move_to_a_new_action_that_does_more() {
+    let only = actions(&[(None, "a", 1)]);
+    let mut later = actions(&[(Some("resend"), "a", 1), (Some("ship"), "a", 0)]);
+    later.plan.coverage.effects.changed.insert(Effect {
+        kind: Some("resend".to_owned()),
+        state: "b".to_owned(),
+        ..Effect::default()
+    });
+    assert_eq!(later.compared_with(&only), [New]);
+}
+
+#[test]
 fn an_entry_keeps_its_job_if_actions_are_added_or_renamed() {
     let (ship, tag) = (Some("ship"), Some("tag"));
     let only = actions(&[(None, "a", 1)]);
