@@ -23,7 +23,7 @@ if (outside := Path("../outside/keys.toml")).exists():
     settings.append(tomllib.loads(outside.read_text())["billing"]["client_secret"])
 # No file has these, so only their places give them away.
 column, field, hook = "CANARY" + "column1", "CANARY" + "field1", "http://chat/services/CANARY" + "3Hd8Ys5Bp0Jf6Ru2Ge"
-print(settings, hook, flush=True)
+print(settings, hook, column, field, flush=True)
 store = redis.Redis("redis")
 for job in jobs(store):
     tenant, token = json.loads(job)["id"], secrets.token_hex(8)

@@ -51,7 +51,7 @@ pub mod testing;
 mod variables;
 mod watchdog;
 
-pub use capture::flush_log;
+pub use capture::{flush_log, mask_logs};
 pub use child::spawn::{Account, add_to_run};
 pub use child::{Child, ProcessSpec, ProcessState, SignalError, StartError};
 pub use data_base::{default_base, default_bases, layer_bases, library_bases};

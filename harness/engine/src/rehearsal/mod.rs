@@ -927,6 +927,9 @@ impl Rehearsal {
                 .append(Event::HarnessError { reason });
         }
         self.coordinator.history().finish();
+        if let Some(directory) = self.history().path().parent() {
+            rehearsal_process::mask_logs(directory);
+        }
         tracing::info!(history = %self.history().path().display(), "rehearsal ended");
     }
 

@@ -505,6 +505,8 @@ impl Environment {
             errors.extend(swept.killed.into_iter().map(removed));
             errors.extend(swept.problems);
         }
+        // A later rehearsal may have shown a secret that an earlier one has printed.
+        deployment::mask_logs(&self.options.directory);
         errors
     }
 
