@@ -35,7 +35,7 @@ impl Junit {
         let status = match outcome.verdict {
             _ if !outcome.ran => {
                 let mut status = TestCaseStatus::skipped();
-                status.set_message("the run ended before this scenario started");
+                status.set_message("the run ended before this test started");
                 status
             }
             Exit::Passed => TestCaseStatus::success(),
