@@ -385,6 +385,28 @@ impl<'a> GatedRun<'a> {
     }
 }
 
+/// Returns a note for each amount that is above the accepted one only by chance.
+fn describe_chance(
+    harm: &Harm,
+    excesses: &BTreeMap<Trigger, Excess>,
+) -> impl Iterator<Item = (Status, String)> {
+    let by_chance = excesses.iter().filter(|(_, excess)| !excess.is_growth());
+    by_chance.map(
+        move |(
+            trigger,
+            Excess {
+                accepted, found, ..
+            },
+        )| {
+            let amount = format!("the amount {found} instead of {accepted} under `{trigger}`");
+            (
+                Status::Note,
+                format!("{harm} had {amount}, but that varies between runs"),
+            )
+        },
+    )
+}
+
 fn has_verdict(outcome: &Outcome) -> bool {
     outcome.mark == Mark::Survived || outcome.mark.is_failure()
 }
@@ -589,11 +611,7 @@ impl AcceptedFindings {
                 };
                 result.damage.insert((harm.clone(), *class), status);
             }
-            let by_chance = excesses.iter().filter(|(_, excess)| !excess.is_growth());
-            result.lines.extend(by_chance.map(|(trigger, Excess { accepted, found, .. })| {
-                let text = format!("{harm} had the amount {found} instead of {accepted} under `{trigger}`, but that varies between runs");
-                (Status::Note, text)
-            }));
+            result.lines.extend(describe_chance(harm, &excesses));
             if own.is_some_and(|own| own.amounts.is_empty()) {
                 let mut tests = faults.values().flatten();
                 if tests.any(|index| harm.amount_in(&run.outcomes[*index]) > 1) {
