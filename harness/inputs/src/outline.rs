@@ -15,6 +15,8 @@ use crate::short_digest;
 struct Grammar {
     language: Language,
     functions: &'static [&'static str],
+    /// Whether a function has a docstring, and is a generator if it yields.
+    has_visible_parts: bool,
 }
 
 impl Grammar {
@@ -23,10 +25,12 @@ impl Grammar {
             "py" => Self {
                 language: tree_sitter_python::LANGUAGE.into(),
                 functions: &["function_definition"],
+                has_visible_parts: true,
             },
             "rb" => Self {
                 language: tree_sitter_ruby::LANGUAGE.into(),
                 functions: &["method", "singleton_method"],
+                has_visible_parts: false,
             },
             _ => return None,
         })
@@ -124,7 +128,8 @@ fn cut_bodies(
 
 /// Returns the docstring of `function`, and a mark if it is a generator.
 fn visible_parts(grammar: &Grammar, function: Node<'_>, source: &[u8]) -> Vec<u8> {
-    let Some(body) = function.child_by_field_name("body") else {
+    let body = function.child_by_field_name("body");
+    let Some(body) = body.filter(|_| grammar.has_visible_parts) else {
         return Vec::new();
     };
     let docstring = first_child(&body).filter(|statement| {
