@@ -1,6 +1,6 @@
 //! Copies a process's output into its log, with secrets masked.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, PipeReader, Read as _, Write};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -13,9 +13,6 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rehearsal_core::redact::redactor;
 use rehearsal_core::secret::mask_traceback;
 
-use crate::log_limit::DEFAULT_LIMIT;
-
-const LOG_EXTENSIONS: [&str; 3] = ["log", "out", "err"];
 /// The largest size to which an unprivileged process can grow a pipe.
 const MAX_PIPE_SIZE: usize = 1 << 20;
 
@@ -144,37 +141,12 @@ pub fn flush_log(path: &Path) {
     }
 }
 
-/// Masks the logs under `directory` again. A process may have printed a secret before any call showed it to be one.
-pub fn mask_logs(directory: &Path) {
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let path = entry.path();
-        let is_log = path
-            .extension()
-            .is_some_and(|own| LOG_EXTENSIONS.iter().any(|one| own == *one));
-        match entry.file_type() {
-            Ok(kind) if kind.is_dir() => mask_logs(&path),
-            // Another thread may have removed the files of a test that has passed.
-            Ok(kind) if kind.is_file() && is_log => drop(mask_log(&path)),
-            _ => {}
-        }
-    }
-}
-
-fn mask_log(path: &Path) -> io::Result<()> {
+/// Brings the log at `path` up to date, and keeps further output from it while `action` runs.
+pub(crate) fn while_paused<T>(path: &Path, action: impl FnOnce() -> T) -> T {
     flush_log(path);
     let pipes = pipes_to(path);
     let _writers: Vec<_> = pipes.iter().map(|pipe| lock(&pipe.writer)).collect();
-    // A longer log has a hole until the run ends.
-    if fs::metadata(path)?.len() > DEFAULT_LIMIT.max {
-        return Ok(());
-    }
-    let text = fs::read(path)?;
-    let masked = redactor().drain(&mut text.clone(), true);
-    if masked == text {
-        Ok(())
-    } else {
-        fs::write(path, masked)
-    }
+    action()
 }
 
 /// Sends the further output for the log at `old` to `file`, which is open at `new`.

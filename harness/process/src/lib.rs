@@ -36,6 +36,7 @@ mod http_client;
 pub mod kernel;
 mod kill;
 mod log_limit;
+mod log_masking;
 mod open_files;
 mod output;
 mod package;
@@ -51,7 +52,7 @@ pub mod testing;
 mod variables;
 mod watchdog;
 
-pub use capture::{flush_log, mask_logs};
+pub use capture::flush_log;
 pub use child::spawn::{Account, add_to_run};
 pub use child::{Child, ProcessSpec, ProcessState, SignalError, StartError};
 pub use data_base::{default_base, default_bases, layer_bases, library_bases};
@@ -63,6 +64,7 @@ pub use driver::{
 pub use drivers::{DriverContext, DriverKind};
 pub use exit::ExitOutcome;
 pub use http_client::http_client;
+pub use log_masking::mask_logs;
 pub use nix::sys::signal::Signal;
 pub use nix::unistd::{Gid, Pid, Uid};
 pub use open_files::raise_file_limit;
