@@ -27,6 +27,7 @@
 mod driver;
 mod error;
 mod exploration;
+mod inject;
 mod observe;
 mod recheck;
 mod results;

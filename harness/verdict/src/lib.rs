@@ -14,6 +14,7 @@
 //! |---|---|
 //! | [`recording`] | The evidence: the calls, faults, pending work and states of each run |
 //! | [`behavior`] | The calls and the final states of the system without faults |
+//! | `fault` | The tests of each fault, and the words for them |
 //! | [`plan`] | [`TestPlan`]: the tests, and what they do not cover |
 //! | [`judge`] | An [`Outcome`] for each test, or a request for more time or for a control run |
 //! | `report` | The [`Finding`]s, the [`Summary`] and the result of the [`gate`] |
@@ -30,6 +31,7 @@
 mod analysis;
 pub mod behavior;
 pub mod compare;
+mod fault;
 #[cfg(test)]
 mod for_tests;
 pub mod judge;

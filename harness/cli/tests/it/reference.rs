@@ -13,6 +13,7 @@ use indexmap::IndexMap;
 use regex::Regex;
 use rehearsal_cli::cli::root_command;
 use rehearsal_run::Exit;
+use rehearsal_verdict::FaultKind;
 use serde::Deserialize;
 use tempfile::TempDir;
 
@@ -190,6 +191,19 @@ fn steps_page_describes_every_parameter_type() {
             }
         }
     }
+}
+
+#[test]
+fn faults_page_is_up_to_date() {
+    let mut page = "| Fault | Class | Default | What happens |\n|---|---|---|---|\n".to_owned();
+    for fault in FaultKind::ALL {
+        let is_default = FaultKind::DEFAULT.contains(&fault);
+        let default = if is_default { "yes" } else { "no" };
+        let class = fault.class();
+        let help = fault.help();
+        writeln!(page, "| `{fault}` | {class} | {default} | {help} |").unwrap();
+    }
+    assert_up_to_date("faults.md", &page);
 }
 
 #[test]

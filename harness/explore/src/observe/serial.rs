@@ -27,9 +27,9 @@ use rehearsal_verdict::timing::horizon::horizon;
 use rehearsal_verdict::{JudgeError, Mark};
 
 use crate::error::ExploreError;
+use crate::inject::kill_if_slow_to_exit;
 use crate::source::TracedCall;
 use crate::system::deployment::{Context, Deployment, Ended, Paused};
-use crate::system::inject::kill_if_slow_to_exit;
 use crate::system::timings::Part;
 
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.

@@ -21,6 +21,7 @@ use rehearsal_verdict::model::point::{Load, Phase, TestCase};
 use rehearsal_verdict::recording::test::{Attempt, RecordedTest, TestRun};
 
 use crate::error::ExploreError;
+use crate::inject::Persistence;
 use crate::observe::recorder::{Recorder, run_jobs};
 use crate::observe::sweepers;
 use crate::run::pool::{Need, Pool, Ticket};
@@ -28,7 +29,6 @@ use crate::run::trial::{self, Inspection, Suspicion, Trial, Tried};
 use crate::system::clock::now;
 use crate::system::deployment::Context;
 use crate::system::file_logs::Subject;
-use crate::system::inject::Persistence;
 
 /// How many more tests can start for each core while the CPU is idle. A race waits in real time for about
 /// this multiple of the time in which it computes.

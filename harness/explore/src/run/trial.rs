@@ -32,11 +32,11 @@ use rehearsal_verdict::timing::finish::{Memory, Next, TICK, Unfinished, WaitEnd}
 use rehearsal_verdict::timing::horizon::Age;
 use rehearsal_verdict::{FaultKind, Mark};
 
+use crate::inject::{self, FaultPhase, Persistence, prepare};
 use crate::observe::recorder::Recorder;
 use crate::run::pool::{Ticket, Warm};
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment, Ended, Paused};
-use crate::system::inject::{FaultPhase, Persistence, prepare};
 use crate::system::timings::Part;
 
 /// A test that has been silent for this long is only waiting, so another test may start. A
@@ -601,7 +601,7 @@ impl<'a> Trial<'a> {
             let next = digests(&workload.runs[0].next_calls);
             // The error must end if the harness cannot tell the requests of two messages apart.
             if test.fault.dooms_job() && next.is_disjoint(&digests(&workload.runs[0].calls)) {
-                refusal = injector.narrow_error(test, injected.faults[0]);
+                refusal = inject::narrow_error(deployment, test, injected.faults[0]);
             }
             deployment.rehearsal().disarm(injected.faults[0]);
             expected = (!next.is_empty()).then_some(point);
@@ -611,7 +611,7 @@ impl<'a> Trial<'a> {
             .await?;
         injected.rejection = injected.rejection.take().or(rejection);
         Ok(match expected.filter(|_| injected.rejection.is_none()) {
-            Some(point) => !injector.gets_through(point, submitted, refusal).await,
+            Some(point) => !inject::gets_through(injector, point, submitted, refusal).await,
             None => false,
         })
     }

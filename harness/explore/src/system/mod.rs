@@ -3,7 +3,6 @@
 pub(crate) mod clock;
 pub(crate) mod deployment;
 pub(crate) mod file_logs;
-pub(crate) mod inject;
 pub(crate) mod on_demand;
 pub(crate) mod refusals;
 pub(crate) mod start_limit;

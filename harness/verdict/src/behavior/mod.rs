@@ -15,6 +15,7 @@ use rehearsal_manifest::{Manifest, Submit, nearest};
 
 use self::baseline::Baseline;
 use self::workload::Workload;
+use crate::fault::planner::{Scope, Traces};
 use crate::model::coverage::Gap;
 use crate::model::error::JudgeError;
 use crate::model::flow::Flow;
@@ -27,9 +28,9 @@ use crate::model::request::Request;
 use crate::model::reuse::Reuse;
 use crate::model::routine::Routine;
 use crate::model::trace::{Span, Trace};
-use crate::plan::{
-    Scope, TestPlan, Traces, combine, order_pairs, selection, trace_coverage, uncompared,
-};
+use crate::plan::observed::{combine, trace_coverage};
+use crate::plan::pairs::order_pairs;
+use crate::plan::{TestPlan, selection, uncompared};
 use crate::recording::Recording;
 
 /// What a system does without faults.

@@ -15,7 +15,7 @@ use crate::model::mark::Mark;
 use crate::model::outcome::{MarkReason, Outcome, ReasonId};
 use crate::model::point::{CrashPoint, Phase, Site, TestCase};
 use crate::model::trace::Trace;
-use crate::plan::{second_faults, second_faults_of_race};
+use crate::plan::pairs::{second_faults, second_faults_of_race};
 use crate::recording::test::{Attempt, RecordedTest};
 
 /// Returns the outcome of `recorded`, whose test the plan has as `test`.

@@ -1,57 +1,114 @@
-//! The kinds of fault that `explore` can inject.
+//! The table of the faults that `explore` can inject.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A value of `--fault`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum FaultKind {
-    /// The process is killed with SIGKILL.
-    Kill,
-    /// The process receives SIGTERM.
-    Terminate,
-    /// The call never reaches its dependency.
-    LostRequest,
-    /// The call takes effect, but its reply is lost.
-    LostReply,
-    /// The dependency returns a transient error.
-    Rejected,
-    /// The dependency returns a transient error for the call and every retry, until the caller
-    /// gives up.
-    Unavailable,
-    /// The call and every retry take effect but get no reply, until the caller gives up.
-    Unanswered,
-    /// The dependency receives the call twice.
-    Duplicated,
-    /// The queue redelivers the message while the process is still working on it.
-    Redelivered,
-    /// The call is held while other jobs and requests run.
-    Race,
-    /// The process is suspended while another instance processes the message.
-    Paused,
-    /// The dependency crashes and restarts.
-    Restart,
-    /// A service never answers the call.
-    Hang,
-    /// The dependency rejects the call and every retry with an error that will not go away.
-    PermanentError,
-    /// The message lacks a field, or the field has the wrong type.
-    BadMessage,
-    /// Only the child process that makes the call is killed.
-    KillChild,
-    /// The broker cancels its consumers before the message is submitted.
-    CancelConsumer,
-    /// A Kafka group asks the process for its partitions during a job, and gives them to another instance.
-    Rebalance,
-    /// Two messages that write the same row are delivered in the opposite order.
-    Reordered,
-    /// The dependency refuses connections for minutes, from a job's first call to it, and then returns.
-    Outage,
-    /// The process is killed with SIGKILL, and restarts only after minutes.
-    LongKill,
+/// The table of faults, in the order in which reports list them.
+///
+/// A row has the fault's help, variant, name, family, [class](FaultClass) and [traits](Trait). The
+/// family is a module in `verdict/src/fault`, and one in `explore/src/inject`. Each defines a unit struct
+/// with the variant's name, and `faults!(select kind)` returns a reference to that of the calling crate.
+#[macro_export]
+macro_rules! faults {
+    (@define [] $($(#[doc = $help:literal])+ $variant:ident $name:literal $family:ident $class:ident [$($trait:ident),*];)+) => {
+        /// A value of `--fault`.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        pub enum FaultKind {
+            $($(#[doc = $help])+ #[serde(rename = $name)] $variant,)+
+        }
+
+        const ROWS: &[Row] = &[$(Row {
+            kind: FaultKind::$variant,
+            name: $name,
+            help: concat!($($help),+),
+            class: FaultClass::$class,
+            traits: &[$(Trait::$trait),*],
+        },)+];
+    };
+    (@select [$kind:expr] $($(#[doc = $help:literal])+ $variant:ident $name:literal $family:ident $class:ident $traits:tt;)+) => {
+        match $kind {
+            $($crate::FaultKind::$variant => &$family::$variant,)+
+        }
+    };
+    ($rule:ident $($kind:expr)?) => { faults! { @$rule [$($kind)?]
+        /// The process gets SIGKILL.
+        Kill "kill" crash Crash [Default, StopsProcess, Instant];
+        /// The process gets SIGTERM during a slow call. It gets SIGKILL if it does not exit within
+        /// `stop_within` after that call.
+        Terminate "terminate" crash Crash [StopsProcess, Instant];
+        /// The connection drops before the call arrives.
+        LostRequest "lost-request" error Error [FailsCall, Instant];
+        /// The call takes effect, but the connection drops before the reply arrives. The client's own retry
+        /// gets its reply.
+        LostReply "lost-reply" error Error [Default, FailsCall, Instant];
+        /// The dependency returns a transient error, such as HTTP 503 or SQLSTATE 40001.
+        Rejected "rejected" error Error [Default, FailsCall, Instant];
+        /// The call and every retry get a transient error, until the caller gives up.
+        Unavailable "unavailable" error Error [FailsCall, HitsRetries];
+        /// The call and every retry take effect but get no reply, until the caller gives up.
+        Unanswered "unanswered" error Error [FailsCall, HitsRetries];
+        /// The dependency receives a write twice.
+        Duplicated "duplicated" repeat Repeat [Instant];
+        /// The lease expires while the call is held, and a second instance processes the message.
+        Redelivered "redelivered" repeat Repeat [Default, Overlaps];
+        /// The call is held while other jobs and requests run.
+        Race "race" race Race [Default];
+        /// The process is suspended until a second instance has processed the message.
+        Paused "paused" repeat Repeat [Overlaps];
+        /// A dependency crashes and restarts: before the workload, after a write, or after the workload.
+        Restart "restart" server Error [];
+        /// An HTTP, SMTP or S3 service never answers. The caller must give up within `limits.idle`, or
+        /// within 11 minutes if that is longer and time can be skipped.
+        Hang "hang" error Hang [Default, FailsCall];
+        /// A request or an `insert` fails on every attempt, with HTTP 400, SMTP 550 or SQLSTATE 23514.
+        PermanentError "permanent-error" doom Error [Default, FailsCall, HitsRetries, DoomsJob];
+        /// A top-level field of a queue message is missing or has another type. Fields with the message's key
+        /// are kept.
+        BadMessage "bad-message" doom Error [DoomsJob];
+        /// Only the child process that makes the call gets SIGKILL, as when it runs out of memory. The test has
+        /// two messages, so that it also hits a reused child.
+        KillChild "kill-child" crash Crash [KillsChild];
+        /// An AMQP broker cancels the subscriptions, as when the node of a queue fails. A message follows.
+        CancelConsumer "cancel-consumer" server Error [];
+        /// A Kafka group moves the partitions of a busy process to another instance.
+        Rebalance "rebalance" repeat Repeat [Overlaps];
+        /// Two kinds of message on one queue update the same column, and the one that `messages.kinds` lists
+        /// later is delivered first. FIFO queues and Kafka are left out.
+        Reordered "reordered" race Race [Default, SystemWide];
+        /// A dependency refuses connections for five skipped minutes, from a job's first call to it. That job
+        /// must finish or reach a dead-letter queue, and the next one must run. If no job calls a database or a
+        /// broker, its outage hits the idle system. A process that exits restarts when the dependency returns.
+        Outage "outage" downtime Error [Default, FailsCall, SystemWide];
+        /// A worker gets SIGKILL just before it finishes its job, and restarts after five skipped minutes. The
+        /// test uses the first kind of message that the worker gets.
+        LongKill "long-kill" downtime Crash [Default, StopsProcess, SystemWide];
+    }};
+}
+
+faults!(define);
+
+struct Row {
+    kind: FaultKind,
+    name: &'static str,
+    help: &'static str,
+    class: FaultClass,
+    traits: &'static [Trait],
+}
+
+/// A fact about a fault on which rules depend. The method of [`FaultKind`] that reads each explains it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trait {
+    Default,
+    StopsProcess,
+    KillsChild,
+    FailsCall,
+    HitsRetries,
+    Overlaps,
+    DoomsJob,
+    Instant,
+    SystemWide,
 }
 
 /// What a fault means to a job. A fix usually covers a whole class, and timing can decide which of its
@@ -105,65 +162,31 @@ impl FromStr for FaultClass {
 }
 
 impl FaultKind {
-    pub fn class(self) -> FaultClass {
-        match self {
-            Self::Kill | Self::Terminate | Self::KillChild | Self::LongKill => FaultClass::Crash,
-            Self::LostRequest
-            | Self::LostReply
-            | Self::Rejected
-            | Self::Unavailable
-            | Self::Unanswered
-            | Self::Restart
-            | Self::Outage
-            | Self::PermanentError
-            | Self::BadMessage
-            | Self::CancelConsumer => FaultClass::Error,
-            Self::Duplicated | Self::Redelivered | Self::Paused | Self::Rebalance => {
-                FaultClass::Repeat
-            }
-            Self::Race | Self::Reordered => FaultClass::Race,
-            Self::Hang => FaultClass::Hang,
-        }
-    }
-
     /// All kinds, in the order in which reports list them.
-    pub const ALL: [Self; 21] = [
-        Self::Kill,
-        Self::Terminate,
-        Self::LostRequest,
-        Self::LostReply,
-        Self::Rejected,
-        Self::Unavailable,
-        Self::Unanswered,
-        Self::Duplicated,
-        Self::Redelivered,
-        Self::Race,
-        Self::Paused,
-        Self::Restart,
-        Self::Hang,
-        Self::PermanentError,
-        Self::BadMessage,
-        Self::KillChild,
-        Self::CancelConsumer,
-        Self::Rebalance,
-        Self::Reordered,
-        Self::Outage,
-        Self::LongKill,
-    ];
+    pub const ALL: [Self; ROWS.len()] = Self::select(None);
 
     /// The faults that cause most of the bugs that teams report.
-    pub const DEFAULT: [Self; 10] = [
-        Self::Kill,
-        Self::LostReply,
-        Self::Rejected,
-        Self::Redelivered,
-        Self::Race,
-        Self::Hang,
-        Self::PermanentError,
-        Self::Reordered,
-        Self::Outage,
-        Self::LongKill,
-    ];
+    pub const DEFAULT: [Self; count(Trait::Default)] = Self::select(Some(Trait::Default));
+
+    /// Returns the first `N` kinds that have the `wanted` trait.
+    const fn select<const N: usize>(wanted: Option<Trait>) -> [Self; N] {
+        let mut kinds = [Self::Kill; N];
+        let mut found = 0;
+        let mut index = 0;
+        while found < N {
+            kinds[found] = ROWS[index].kind;
+            found += match wanted {
+                Some(wanted) => ROWS[index].has(wanted) as usize,
+                None => 1,
+            };
+            index += 1;
+        }
+        kinds
+    }
+
+    fn row(self) -> &'static Row {
+        &ROWS[self as usize]
+    }
 
     /// Returns the default faults. `every` is whether each is to be injected on every attempt.
     pub fn defaults(every: bool) -> impl Iterator<Item = Self> {
@@ -174,86 +197,58 @@ impl FaultKind {
 
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Kill => "kill",
-            Self::Terminate => "terminate",
-            Self::LostRequest => "lost-request",
-            Self::LostReply => "lost-reply",
-            Self::Rejected => "rejected",
-            Self::Unavailable => "unavailable",
-            Self::Unanswered => "unanswered",
-            Self::Restart => "restart",
-            Self::Duplicated => "duplicated",
-            Self::Redelivered => "redelivered",
-            Self::Race => "race",
-            Self::Hang => "hang",
-            Self::PermanentError => "permanent-error",
-            Self::BadMessage => "bad-message",
-            Self::KillChild => "kill-child",
-            Self::CancelConsumer => "cancel-consumer",
-            Self::Paused => "paused",
-            Self::Rebalance => "rebalance",
-            Self::Reordered => "reordered",
-            Self::Outage => "outage",
-            Self::LongKill => "long-kill",
-        }
+        self.row().name
+    }
+
+    /// Says what happens, in Markdown.
+    pub fn help(self) -> &'static str {
+        self.row().help.trim_start()
+    }
+
+    pub fn class(self) -> FaultClass {
+        self.row().class
     }
 
     /// Returns whether the fault stops the process. For such a fault, two crash points are
     /// equivalent if nothing is committed between them.
     pub fn stops_process(self) -> bool {
-        matches!(self, Self::Kill | Self::Terminate | Self::LongKill)
+        self.row().has(Trait::StopsProcess)
     }
 
     /// Returns whether the fault stops the process, or the child process that makes the call.
     pub fn kills(self) -> bool {
-        self.stops_process() || self == Self::KillChild
+        self.stops_process() || self.row().has(Trait::KillsChild)
     }
 
     /// Returns whether the caller sees its call fail, and keeps running.
     pub fn fails_call(self) -> bool {
-        self.hits_retries()
-            || matches!(
-                self,
-                Self::LostRequest | Self::LostReply | Self::Rejected | Self::Hang | Self::Outage
-            )
+        self.row().has(Trait::FailsCall)
     }
 
     /// Returns whether the fault holds one instance while another one gets its message.
     pub fn overlaps(self) -> bool {
-        matches!(self, Self::Redelivered | Self::Paused | Self::Rebalance)
+        self.row().has(Trait::Overlaps)
     }
 
     /// Returns whether the fault also hits every retry of its call.
     pub fn hits_retries(self) -> bool {
-        matches!(
-            self,
-            Self::Unavailable | Self::Unanswered | Self::PermanentError
-        )
+        self.row().has(Trait::HitsRetries)
     }
 
     /// Returns whether the fault makes it impossible for the job to succeed.
     pub fn dooms_job(self) -> bool {
-        matches!(self, Self::PermanentError | Self::BadMessage)
+        self.row().has(Trait::DoomsJob)
     }
 
     /// Returns whether the fault is over at once. Only such a fault can be repeated every time, or
     /// be the second of a pair.
     pub fn can_follow(self) -> bool {
-        matches!(
-            self,
-            Self::Kill
-                | Self::Terminate
-                | Self::LostRequest
-                | Self::LostReply
-                | Self::Rejected
-                | Self::Duplicated
-        )
+        self.row().has(Trait::Instant)
     }
 
     /// Returns whether the fault has a few tests for the whole system, and not one for each call.
     pub fn is_system_wide(self) -> bool {
-        matches!(self, Self::Reordered | Self::Outage | Self::LongKill)
+        self.row().has(Trait::SystemWide)
     }
 
     /// Returns whether `faults` are the default ones, perhaps with some more. Adding a fault must not
@@ -265,6 +260,27 @@ impl FaultKind {
         };
         include(&Self::DEFAULT) && !include(&Self::ALL)
     }
+}
+
+impl Row {
+    const fn has(&self, wanted: Trait) -> bool {
+        let mut index = 0;
+        while index < self.traits.len() && self.traits[index] as u8 != wanted as u8 {
+            index += 1;
+        }
+        index < self.traits.len()
+    }
+}
+
+/// Returns the number of faults that have the `wanted` trait.
+const fn count(wanted: Trait) -> usize {
+    let mut count = 0;
+    let mut index = 0;
+    while index < ROWS.len() {
+        count += ROWS[index].has(wanted) as usize;
+        index += 1;
+    }
+    count
 }
 
 impl fmt::Display for FaultKind {

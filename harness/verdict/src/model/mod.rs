@@ -1,6 +1,7 @@
 //! The values that the stages hand to each other. Text for people is derived from them, and is never
 //! read back.
 
+pub(crate) mod conflict;
 pub mod coverage;
 pub mod effects;
 pub mod error;

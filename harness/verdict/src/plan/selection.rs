@@ -14,11 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_manifest::sample::is_sample;
 
+use crate::fault;
+use crate::fault::spot::{Spot, Worth, has_effect, is_library};
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
 use crate::model::point::{CrashPoint, TestCase};
-use crate::plan::race::{conflict, is_read, is_write};
-use crate::plan::{TestPlan, priority};
+use crate::plan::TestPlan;
 
 /// A fault in the second round of a loop already leaves a part of the work done.
 const MAX_SAMPLED_ROUNDS: u32 = 2;
@@ -137,30 +138,6 @@ fn is_in_middleware(test: &TestCase, all: &[TestCase], plan: &TestPlan) -> bool 
             .is_some_and(|first| first.kind != own.kind && has_twin(first))
 }
 
-/// Returns whether the last of `calls` only fills a cache, whose state could give no more than a note.
-///
-/// A key that was checked before may be a marker or a lock. It is a cache only if the actor has looked
-/// elsewhere in between, and has had no effect there.
-fn fills_cache(calls: &[&FlowCall]) -> bool {
-    let Some((write, earlier)) = calls.split_last() else {
-        return false;
-    };
-    let check = earlier
-        .iter()
-        .rposition(|call| is_read(call) && conflict(call, write));
-    write.call.facts.is_cache_write()
-        && check
-            .map(|check| &earlier[check + 1..])
-            .is_none_or(|between| {
-                between
-                    .iter()
-                    .any(|call| is_read(call) && call.call.dependency != write.call.dependency)
-                    && !between
-                        .iter()
-                        .any(|call| has_effect(call) && !call.call.facts.is_cache_write())
-            })
-}
-
 /// Returns the calls of `process` if `flow` is that of a sample, and the process takes a job with a name.
 fn sampled_work<'f>(flow: &'f Flow, process: &'f RoleName) -> Option<Vec<&'f FlowCall>> {
     flow.kind.as_deref().filter(|kind| is_sample(kind))?;
@@ -187,101 +164,29 @@ impl Selection {
     /// Returns whether to keep `test`, and records what it covers. Of several tests that cover the
     /// same reads or the same point of a library, only the first is kept.
     fn admit(&mut self, test: &TestCase, flow: &Flow) -> bool {
-        let Some(point) = test.site.crash_point() else {
+        let Some(spot) = Spot::of(test, flow) else {
             return true;
         };
-        let calls = flow.up_to(point).unwrap_or_default();
-        let Some((target, earlier)) = calls.split_last() else {
-            return true;
-        };
-        // The calls at the test's own point, and at the points that were merged into it.
-        let covered: Vec<&FlowCall> = test
-            .points()
-            .filter_map(|point| flow.up_to(point)?.pop())
-            .collect();
-        let only_reads = !covered.iter().any(|call| has_effect(call));
-        let is_uncommitted = |call: &FlowCall| call.kind == CallKind::Read && is_write(call);
-        let is_between_writes =
-            is_uncommitted(target) && earlier.last().copied().is_some_and(is_uncommitted);
-        let only_fills_cache = !is_library(flow, target)
-            && test
-                .points()
-                .all(|point| flow.up_to(point).is_some_and(|calls| fills_cache(&calls)));
-        let deliveries = earlier.iter().filter(|call| call.kind.is_delivery());
+        let point = spot.point;
+        let deliveries = spot.earlier.iter().filter(|call| call.kind.is_delivery());
         let actor = (test.kind.clone(), point.process.clone(), deliveries.count());
-        let is_useful = match test.fault {
-            // No proxy sees the state that these jobs share.
-            FaultKind::Race if test.in_one_process => true,
-            FaultKind::Race if test.races_its_job => return true,
-            FaultKind::Race | FaultKind::Redelivered | FaultKind::LostReply if only_fills_cache => {
-                false
+        let is_useful = match fault::of(test.fault).worth(&spot) {
+            Worth::Needless => false,
+            Worth::Needed => true,
+            Worth::NeededForEachKind => return true,
+            Worth::OnceForReads => {
+                let dependency = point.call.dependency.clone();
+                self.reads.insert((test.fault, actor, dependency))
             }
-            // A job that fails here has had these effects, and its retry may repeat them.
-            FaultKind::Rejected if only_fills_cache => {
-                let effects = earlier
-                    .iter()
-                    .filter(|call| has_effect(call) && !call.call.facts.is_cache_write());
+            Worth::OnceBetweenEffects => {
+                let earlier = spot.earlier.iter();
+                let effects =
+                    earlier.filter(|call| has_effect(call) && !call.call.facts.is_cache_write());
                 self.cache_writes.insert((actor, effects.count()))
             }
-            // An equal actor sees the same at the commit, and takes its locks in the same order.
-            FaultKind::Race | FaultKind::Redelivered
-                if is_between_writes && test.against.is_none() =>
-            {
-                false
-            }
-            // Two equal actors that have only read so far have not got in each other's way yet.
-            FaultKind::Race => {
-                let has_written = earlier.iter().any(|call| {
-                    // The order of such requests is not compared, and no other read sees them.
-                    let is_unseen = call.kind == CallKind::Request
-                        && call.call.dependency != target.call.dependency;
-                    has_effect(call) && !is_library(flow, call) && !is_unseen
-                });
-                return !only_reads || has_written || test.against.is_some();
-            }
-            // The client repeats a request that has done nothing yet. With files, a kill covers only
-            // one call, and the request may have written one before it.
-            FaultKind::Kill if earlier.is_empty() && flow.servers.contains(&point.process) => {
-                point.reply.is_some() || covered.iter().all(|call| std::ptr::eq(*call, *target))
-            }
-            // The library handles this like the error before the call, and its record is complete.
-            FaultKind::LostReply if is_library(flow, target) && !target.kind.is_delivery() => false,
-            // The caller sees an error either way, and nothing durable has changed.
-            FaultKind::LostReply | FaultKind::Unanswered => target.kind != CallKind::Read,
-            // At a library's call, the job has not begun or is over, and a kill repeats as much of it.
-            FaultKind::Redelivered => !only_reads && !is_library(flow, target),
-            FaultKind::Rejected | FaultKind::LostRequest | FaultKind::Unavailable if only_reads => {
-                // A call such as `PING` or `begin` only prepares a connection.
-                is_read(target)
-                    && self
-                        .reads
-                        .insert((test.fault, actor, point.call.dependency.clone()))
-            }
-            _ => true,
         };
-        let is_shared = covered.iter().all(|call| is_library(flow, call));
+        let is_shared = spot.covered.iter().all(|call| is_library(flow, call));
         is_useful && (!is_shared || self.library_points.insert((test.fault, point.clone())))
-    }
-}
-
-/// A write inside a transaction counts, although it is not durable yet.
-fn has_effect(call: &FlowCall) -> bool {
-    call.kind != CallKind::Read || is_write(call)
-}
-
-/// Returns whether a worker library makes `call` in the same way for every job.
-fn is_library(flow: &Flow, call: &FlowCall) -> bool {
-    match call.kind {
-        CallKind::Enqueue => false,
-        // In a database, the same transaction can hold the job's own writes.
-        CallKind::Receive | CallKind::Take | CallKind::Acknowledge
-            if !flow.databases.contains(&call.call.dependency) =>
-        {
-            flow.libraries
-                .iter()
-                .any(|library| library.dependency == call.call.dependency)
-        }
-        _ => flow.is_library_call(call),
     }
 }
 
@@ -295,7 +200,8 @@ pub fn rounds(mut tests: Vec<(usize, TestCase)>, plan: &TestPlan) -> Vec<Vec<(us
         let is_unlikely = target.is_none_or(|call| !has_effect(call) || is_library(flow, call));
         // A client repeats a request that has failed, which repairs much of what a fault does to it.
         let is_request = target.is_some_and(|call| flow.servers.contains(&call.process));
-        (is_unlikely, priority(test, flow), is_request)
+        let priority = fault::of(test.fault).priority(test, flow);
+        (is_unlikely, priority, is_request)
     });
     let changed = &plan.coverage.reuse.changed;
     let mut turns: BTreeMap<(String, FaultKind), usize> = BTreeMap::new();
@@ -417,15 +323,6 @@ mod tests {
             "update a, SETEX x, update b, SETEX z"
         );
         assert_eq!(kept(FaultKind::Race, calls, &["pay"]), "update a, update b");
-    }
-
-    #[test]
-    fn a_key_that_guards_an_effect_is_not_a_cache() {
-        let fills = |calls| fills_cache(&Vec::from_iter(&flow(calls).calls));
-        assert!(fills("GET x, select from a, SETEX x"));
-        assert!(!fills("GET x, SETEX x"));
-        assert!(!fills("GET x, select from a, POST /mail, SETEX x"));
-        assert!(!fills("GET x, select from a, SET x"));
     }
 
     #[test]

@@ -9,10 +9,10 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::plural;
 use rehearsal_run::finding::{Diagram, DiagramEvent, EventKind};
 
+use crate::fault::words::Scene;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Event, Flow, Source, short_name};
 use crate::model::outcome::Outcome;
-use crate::model::point::TestCase;
 use crate::report::race::{Race, hold};
 
 /// The number of rows that a diagram keeps on each side of the fault, so that it fits on a screen.
@@ -106,7 +106,8 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
             }
             Event::Fault { part, .. } => {
                 let part = example.test.parts().nth(*part).unwrap_or(&example.test);
-                note(EventKind::Fault, lane(by), describe(part))
+                let text = Scene::new(flow, part).words().note;
+                note(EventKind::Fault, lane(by), text)
             }
         });
     }
@@ -192,35 +193,6 @@ fn note(kind: EventKind, lane: String, text: String) -> Row {
         from,
         to,
         text,
-    }
-}
-
-fn describe(test: &TestCase) -> String {
-    let call = test.site.crash_point().map(|point| short_name(&point.call));
-    let call = call.unwrap_or_default();
-    match test.fault {
-        FaultKind::Kill => "killed".to_owned(),
-        FaultKind::LongKill => "killed, and down for minutes".to_owned(),
-        FaultKind::Outage => format!("{} is down for minutes", test.site.dependency()),
-        FaultKind::Terminate => "gets SIGTERM".to_owned(),
-        FaultKind::KillChild => "a child is killed".to_owned(),
-        FaultKind::Rebalance => "the group rebalances".to_owned(),
-        FaultKind::CancelConsumer => "the consumer is canceled".to_owned(),
-        FaultKind::Reordered => "gets the newer message first".to_owned(),
-        FaultKind::Hang => format!("{call} gets no reply"),
-        FaultKind::BadMessage => format!("gets a message {}", test.location),
-        FaultKind::LostRequest
-        | FaultKind::Rejected
-        | FaultKind::Unavailable
-        | FaultKind::PermanentError => {
-            format!("{call} fails")
-        }
-        FaultKind::LostReply | FaultKind::Unanswered => "the reply is lost".to_owned(),
-        FaultKind::Duplicated => format!("{call} arrives twice"),
-        FaultKind::Redelivered | FaultKind::Race | FaultKind::Paused => {
-            format!("held before {call}")
-        }
-        FaultKind::Restart => format!("{} restarts", test.site.dependency()),
     }
 }
 

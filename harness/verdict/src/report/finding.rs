@@ -19,13 +19,13 @@ use rehearsal_run::finding::Severity;
 
 use crate::compare::{Difference, DifferenceKind, Extra, looks_like_bookkeeping};
 use crate::judge::damage::{DamageKey, Damaged, Trigger, Window, damage, windows};
+use crate::model::conflict::conflict;
 use crate::model::fault_kind::FaultKind::{Outage, Race};
 use crate::model::flow::{Flow, FlowCall, table_of};
 use crate::model::mark::Mark;
 use crate::model::outcome::{Outcome, SecondChance};
 use crate::model::point::TestCase;
 use crate::plan::TestPlan;
-use crate::plan::race::conflict;
 use crate::report::place::Place;
 use crate::report::shape::{Diagnosis, Owner};
 use crate::report::warning::{self, Warning, restates_loss};

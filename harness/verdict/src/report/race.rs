@@ -6,9 +6,9 @@ use rehearsal_core::normalized::{Signature, StatementFacts, Verb};
 use rehearsal_manifest::presets::Shape;
 
 use crate::compare::{Difference, DifferenceKind, Direction, Extra, REPLIES};
+use crate::model::conflict::{actor, conflict, copied_read, is_read, is_write, uses};
 use crate::model::flow::{CallKind, Event, Flow, FlowCall, short_name, table_of};
 use crate::model::outcome::{Outcome, ReasonId};
-use crate::plan::race::{actor, conflict, copied_read, is_read, is_write, uses};
 use crate::report::shape::{Cause, has_call, only};
 
 /// The two actors of one race test.

@@ -9,11 +9,11 @@ use rehearsal_manifest::presets::Shape;
 
 use crate::compare::{Difference, DifferenceKind, Direction, Extra};
 use crate::judge::damage::Window;
+use crate::model::conflict::{conflict, is_read, uses};
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Event, Flow, FlowCall};
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
-use crate::plan::race::{conflict, is_read, uses};
 use crate::report::race::Race;
 
 /// The reasons that show a shape by themselves. The call that got the fault is then to blame.

@@ -9,18 +9,17 @@ use rehearsal_core::duration::describe;
 use rehearsal_core::normalized::Signature;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::plural;
-use rehearsal_manifest::OPERATOR;
 use rehearsal_manifest::presets::Shape;
 
 use crate::compare::{Difference, DifferenceKind, Direction, Extra, REPLIES};
+use crate::fault::words::Scene;
 use crate::judge::damage::Window;
+use crate::model::conflict::{is_write, uses};
 use crate::model::fault_kind::{FaultClass, FaultKind};
-use crate::model::flow::{CallKind, Flow, FlowCall, short_name};
+use crate::model::flow::{CallKind, Flow, FlowCall};
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
 use crate::model::point::TestCase;
-use crate::plan::race::{is_write, uses};
-use crate::timing::horizon::DOWNTIME;
 
 /// A title quotes a wrong value only up to this length, which is enough for a status or an amount.
 const MAX_VALUE_LEN: usize = 24;
@@ -53,7 +52,7 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>, jobs: &[String]) -> String
     };
     let job = short_job(&jobs[0]);
     let with = |trigger: &str| format!("`{job}` {damage}{later} {trigger}{others}");
-    let title = with(&describe_trigger(&example.test));
+    let title = with(&describe_trigger(flow, &example.test));
     match example.test.fault.class() {
         // The names of the job and of the state say more than that of the server.
         FaultClass::Error if title.chars().count() > MAX_TITLE_LEN => fit(&with("after an error")),
@@ -89,49 +88,13 @@ fn fit(title: &str) -> String {
 }
 
 /// Names the faults of `test` without their calls.
-fn describe_trigger(test: &TestCase) -> String {
-    let dependency = test.site.dependency();
-    let fault = match test.fault {
-        FaultKind::Kill => "after a crash".to_owned(),
-        FaultKind::LongKill => "after a crash with a late restart".to_owned(),
-        FaultKind::Outage => format!("after an outage of `{dependency}`"),
-        FaultKind::Terminate => "after SIGTERM".to_owned(),
-        FaultKind::KillChild => "after the crash of a child".to_owned(),
-        FaultKind::LostReply | FaultKind::Unanswered => {
-            format!("after a lost reply from `{dependency}`")
-        }
-        FaultKind::LostRequest | FaultKind::Rejected => {
-            format!("after an error from `{dependency}`")
-        }
-        FaultKind::Unavailable => format!("while `{dependency}` is down"),
-        FaultKind::PermanentError => format!("after a permanent error from `{dependency}`"),
-        FaultKind::Hang => format!("if `{dependency}` never answers"),
-        FaultKind::Restart => format!("after a restart of `{dependency}`"),
-        FaultKind::CancelConsumer => "after its subscription is canceled".to_owned(),
-        FaultKind::BadMessage => "after a bad message".to_owned(),
-        FaultKind::Duplicated => "after a repeated call".to_owned(),
-        FaultKind::Redelivered | FaultKind::Paused => "on a second delivery".to_owned(),
-        FaultKind::Rebalance => "after a rebalance".to_owned(),
-        FaultKind::Reordered => format!("if it is delivered after {}", newer_message(test)),
-        FaultKind::Race if test.races_at_startup() => "in a race at startup".to_owned(),
-        FaultKind::Race if test.races_its_job => "in a race with its job".to_owned(),
-        FaultKind::Race => match &test.against {
-            Some(kind) => format!("in a race with `{kind}`"),
-            None => "in a race".to_owned(),
-        },
-    };
+fn describe_trigger(flow: &Flow, test: &TestCase) -> String {
+    let fault = Scene::new(flow, test).words().trigger;
     match test.then {
         Some(_) => fault + " and a second fault",
         None if test.every => fault + " on every attempt",
         None => fault,
     }
-}
-
-fn newer_message(test: &TestCase) -> String {
-    format!(
-        "the newer `{}`",
-        test.against.as_deref().unwrap_or("message")
-    )
 }
 
 /// Describes the faults of the example with the calls of its window.
@@ -284,86 +247,16 @@ fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
         [None, Some(closing)] => format!("before {closing}"),
         [None, None] => return describe_fault(flow, test, ""),
     };
-    format!(
-        "`{}` {} {place}",
-        test.site.owner(),
-        describe_stop(test.fault)
-    )
-}
-
-fn describe_stop(fault: FaultKind) -> &'static str {
-    match fault {
-        FaultKind::Terminate => "gets SIGTERM",
-        FaultKind::KillChild => "loses a child process",
-        FaultKind::LongKill => "stays down for minutes if it dies",
-        _ => "dies",
-    }
+    let mut scene = Scene::new(flow, test);
+    scene.place = place;
+    scene.words().event
 }
 
 /// Describes the fault of one test. `more` follows the name of its call.
 fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
-    let process = test.site.owner();
-    let dependency = test.site.dependency();
-    let location = test.location.replace('"', "`");
-    let name = flow.target(test).map(|target| flow.quote(target));
-    let name = name.or_else(|| Some(format!("`{}`", short_name(&test.site.crash_point()?.call))));
-    let call = name.clone().unwrap_or_default() + more;
-    match test.fault {
-        FaultKind::Kill | FaultKind::Terminate | FaultKind::KillChild | FaultKind::LongKill => {
-            format!("`{process}` {} {location}", describe_stop(test.fault))
-        }
-        FaultKind::LostRequest => format!("`{process}` loses its connection before {call}"),
-        FaultKind::LostReply => format!("`{process}` loses the reply to {call}"),
-        FaultKind::Rejected => format!("`{process}` gets an error from {call}"),
-        FaultKind::Unavailable => format!("`{process}` keeps getting errors from {call}"),
-        FaultKind::Unanswered => format!("`{process}` keeps losing the reply to {call}"),
-        FaultKind::Duplicated => format!("the network repeats {call} of `{process}`"),
-        FaultKind::Redelivered => {
-            format!("the message is delivered again while `{process}` is at {call}")
-        }
-        FaultKind::Race if test.races_at_startup() => {
-            format!("two instances of `{process}` start together and both reach {call}")
-        }
-        FaultKind::Race => {
-            let other = test.against.as_ref().map(|kind| format!("`{kind}`"));
-            let is_job = flow.calls_of(process).any(|call| call.kind.is_delivery());
-            let usual = if test.races_its_job {
-                "its job"
-            } else if test.races_its_repeat() {
-                "a repeat of the request"
-            } else if is_job {
-                "another job"
-            } else {
-                "a job or request"
-            };
-            let other = other.unwrap_or_else(|| usual.to_owned());
-            let held = match process {
-                OPERATOR => "the submit command".to_owned(),
-                process => format!("`{process}`"),
-            };
-            format!("{other} runs while {held} is about to send {call}")
-        }
-        FaultKind::Rebalance => format!("the group rebalances while `{process}` is at {call}"),
-        FaultKind::CancelConsumer => format!("`{dependency}` cancels its consumers"),
-        FaultKind::Reordered => format!(
-            "{} is delivered first, and then {call} overwrites it",
-            newer_message(test)
-        ),
-        FaultKind::Outage if name.is_none() => format!(
-            "`{dependency}` refuses connections for {}, and returns before the message comes",
-            describe(DOWNTIME)
-        ),
-        FaultKind::Outage => format!(
-            "`{dependency}` refuses connections for {}, from {call} of `{process}` on",
-            describe(DOWNTIME)
-        ),
-        FaultKind::Hang => format!("`{process}` never gets a reply to {call}"),
-        FaultKind::PermanentError => format!("`{process}` gets a permanent error from {call}"),
-        FaultKind::BadMessage => format!("`{process}` gets a message {location}"),
-        FaultKind::Paused => format!("another instance runs while `{process}` is paused at {call}"),
-        FaultKind::Restart if name.is_none() => format!("`{dependency}` restarts {location}"),
-        FaultKind::Restart => format!("`{dependency}` restarts after {call} of `{process}`"),
-    }
+    let mut scene = Scene::new(flow, test);
+    scene.call += more;
+    scene.words().event
 }
 
 /// Explains a shape with the names of the calls.

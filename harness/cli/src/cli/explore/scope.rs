@@ -20,11 +20,8 @@ const DEFAULT_FAULTS: &str = "default";
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 pub(super) struct ScopeArguments {
     /// Faults to inject, separated by commas
-    ///
-    /// `default` is kill, lost-reply, rejected, redelivered, race, hang, permanent-error, reordered,
-    /// outage and long-kill. `all` adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
-    /// bad-message, kill-child, cancel-consumer and rebalance.
-    #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',')]
+    #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',',
+        long_help = fault_help())]
     fault: Vec<String>,
     /// Test only this process (can be repeated)
     #[arg(long, value_name = "PROCESS")]
@@ -70,6 +67,19 @@ pub(super) struct ScopeArguments {
     #[arg(long, value_name = "N",
         value_parser = crate::cli::number::parse_unsigned, default_value_t = 1)]
     pub(super) seed: u64,
+}
+
+fn fault_help() -> String {
+    let names = |is_default: bool| {
+        let faults = FaultKind::ALL.into_iter();
+        let faults = faults.filter(|fault| FaultKind::DEFAULT.contains(fault) == is_default);
+        faults.map(FaultKind::name).collect::<Vec<_>>().join(", ")
+    };
+    format!(
+        "Faults to inject, separated by commas\n\n`default` is {}. `all` adds {}.",
+        names(true),
+        names(false)
+    )
 }
 
 /// How often a fault is injected.
