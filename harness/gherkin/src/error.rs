@@ -4,36 +4,9 @@
 //! the problem is in the system under test, in the user's input or in the harness.
 
 use std::error::Error;
-use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
-/// One row of a table that compares expected and actual values.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Row {
-    pub name: String,
-    pub expected: String,
-    pub actual: String,
-}
-
-impl Row {
-    /// Creates a row. Values are compared by their `Display` output.
-    pub fn new(
-        name: impl Into<String>,
-        expected: impl fmt::Display,
-        actual: impl fmt::Display,
-    ) -> Self {
-        Self {
-            name: name.into(),
-            expected: expected.to_string(),
-            actual: actual.to_string(),
-        }
-    }
-
-    pub fn is_match(&self) -> bool {
-        self.expected == self.actual
-    }
-}
+use rehearsal_report::{Evidence, Row};
+use rehearsal_run::Exit;
 
 /// The reason a step did not pass.
 #[derive(Debug, thiserror::Error)]
@@ -136,6 +109,32 @@ impl StepError {
                 help: Some(help.into()),
             },
             other => other,
+        }
+    }
+}
+
+impl From<StepError> for Evidence {
+    fn from(error: StepError) -> Self {
+        match error {
+            StepError::Failed {
+                message,
+                rows,
+                entries,
+                timed_out,
+            } => Self {
+                timed_out,
+                ..Self::new(Exit::Failed, message)
+                    .with_rows(rows)
+                    .with_entries(entries)
+            },
+            StepError::Inconclusive(message) => Self::new(Exit::Inconclusive, message),
+            StepError::Invalid { message, help } => Self {
+                help,
+                ..Self::new(Exit::Invalid, message)
+            },
+            StepError::HarnessError(error) => {
+                Self::new(Exit::HarnessError, error_chain(error.as_ref()))
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Parses, selects and runs Gherkin scenarios, and writes the reports.
+//! Parses, selects and runs Gherkin scenarios. `rehearsal-report` turns the events into reports.
 //!
 //! ```text
 //! PATH, tags … ─▶ selection ─▶ plan ─▶ runner ─▶ events ─▶ reports
@@ -21,12 +21,11 @@ mod error;
 mod feature;
 mod known_failures;
 mod library;
-pub mod report;
 mod runner;
 mod scenario;
 
+pub use error::StepError;
 pub use error::error_chain;
-pub use error::{Row, StepError};
 pub use feature::problem::{Problem, ProblemKind, Problems};
 pub use feature::read;
 pub use feature::selection::{Order, PathFilter, Selection, SelectionError, TagExpression};
@@ -41,14 +40,14 @@ pub use library::search::Suggestion;
 pub use library::signature::{Action, Argument, Inputs, Reader, Signature};
 pub use library::words::{Word, words_of_expression};
 pub use library::{CompiledLibrary, ScenarioIssue, StepLibrary};
-pub use runner::event::{RunEvent, RunResult, ScenarioId};
-pub use runner::outcome::{
-    CloseResult, Evidence, FinalTotal, ScenarioOutcome, StepRecord, Warning,
+pub use rehearsal_report::{
+    Evidence, FinalTotal, Listener, Row, RunEvent, RunInfo, RunResult, ScenarioId, ScenarioInfo,
+    ScenarioOutcome, StepRecord, Warning,
 };
-pub(crate) use runner::outcome::{from_seconds, seconds};
+pub use runner::close::CloseResult;
 pub use runner::plan::Plan;
 pub use runner::project::{Limits, Project, Shared};
 pub use runner::run_id::new_run_id;
-pub use runner::world::{Cell, Context, Notes, RunInfo, ScenarioInfo, World};
-pub use runner::{Listener, RunOptions, claim_panic, install_panic_hook, rehearse, with_shared};
+pub use runner::world::{Context, Notes, World};
+pub use runner::{RunOptions, claim_panic, install_panic_hook, rehearse, with_shared};
 pub use scenario::{DocString, Feature, FeatureText, Scenario, StepKind, StepText, Table};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
-use rehearsal_gherkin::report::terminal::results::plural;
+use rehearsal_report::terminal::results::plural;
 use rehearsal_run::Exit;
 
 use crate::mutant::{Mark, MutantKind};

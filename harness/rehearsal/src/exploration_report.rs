@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
-    Cell, Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome, Warning,
+    Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome, Warning,
 };
+use rehearsal_report::{Cell, RecordedResults};
 use rehearsal_run::Exit;
 use rehearsal_run::finding::Fact;
 use rehearsal_verdict::model::mark::UNCONFIRMED;

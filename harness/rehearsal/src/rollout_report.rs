@@ -4,10 +4,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rehearsal_gherkin::report::RecordedResults;
-use rehearsal_gherkin::{
-    Cell, Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
-};
+use rehearsal_gherkin::{Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome};
+use rehearsal_report::{Cell, RecordedResults};
 use rehearsal_run::Exit;
 use rehearsal_run::finding::Fact;
 use rehearsal_verdict::rollout::Report;

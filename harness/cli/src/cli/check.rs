@@ -1,8 +1,8 @@
 //! `rehearse check`: validates the manifest and the feature files.
 
 use clap::Args;
-use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{Plan, Project as _};
+use rehearsal_report::terminal::results::plural;
 use rehearsal_run::Exit;
 
 use super::application::{QueryCheck, check_queries};

@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal as _, Write};
 
 use miette::Report;
 use rehearsal_core::redact::printable;
-use rehearsal_gherkin::report::Ci;
-use rehearsal_gherkin::report::diagnostic::diagnostic;
-use rehearsal_gherkin::report::terminal::color::Painter;
+use rehearsal_report::Ci;
+use rehearsal_report::diagnostic::diagnostic;
+use rehearsal_report::terminal::color::Painter;
 use rehearsal_run::Interrupt;
 
 /// Returns the current width of stdout, if it is a terminal.

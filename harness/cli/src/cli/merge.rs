@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal::internal::is_derived;
-use rehearsal_gherkin::report::{RecordedResults, ReportOptions};
 use rehearsal_gherkin::{Evidence, KnownFailures, RunInfo, RunResult, ScenarioId, ScenarioOutcome};
+use rehearsal_report::{RecordedResults, ReportOptions};
 use rehearsal_run::shards::{Command, SUMMARY, Shards, copy_files};
 use rehearsal_run::{Exit, Origin};
 

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use rehearsal_gherkin::report::terminal::results::plural;
-use rehearsal_gherkin::report::update_latest;
 use rehearsal_gherkin::{PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection};
 use rehearsal_mutate::{
     AcceptedMutants, Coverage, Journal, MutantKind, MutateError, MutationRequest, Progress,
     Results, Summary, mutate as run,
 };
+use rehearsal_report::terminal::results::plural;
+use rehearsal_report::update_latest;
 use rehearsal_run::accepted::FileError;
 use rehearsal_run::shards::{Command, ShardFile, Shards};
 use rehearsal_run::{Exit, Shard};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal_gherkin::RunInfo;
-use rehearsal_gherkin::report::{
+use rehearsal_report::{
     RecordedResults, ReportKind, ReportOptions, ReportRequest, Reports, RerunCommand, Stream,
     describe_errors,
 };
@@ -144,7 +144,7 @@ pub(super) fn route(
         keep: Keep::All,
         kept_runs: system
             .keep_runs
-            .unwrap_or(rehearsal_gherkin::report::DEFAULT_KEPT_RUNS),
+            .unwrap_or(rehearsal_report::DEFAULT_KEPT_RUNS),
         ci: console.ci.clone(),
         requests,
         out,

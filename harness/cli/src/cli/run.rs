@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal::internal::suite::Suite;
-use rehearsal_gherkin::report::{
-    RecordedResults, ReportRequest, Reports, Rerun, RerunCommand, Terminal, TerminalOptions,
-};
 use rehearsal_gherkin::{
     Plan, Project as _, RunInfo, RunOptions, Scenario, ScenarioInfo, ScenarioOutcome, rehearse,
 };
 use rehearsal_manifest::Manifest;
+use rehearsal_report::{
+    RecordedResults, ReportRequest, Reports, Rerun, RerunCommand, Terminal, TerminalOptions,
+};
 use rehearsal_run::Exit;
 use rehearsal_run::shards::{ShardFile, copy_files};
 

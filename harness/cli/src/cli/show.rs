@@ -14,9 +14,9 @@ use rehearsal_checker::timeline::{Highlight, Importance, Line};
 use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_core::redact::printable;
 use rehearsal_gherkin::ScenarioOutcome;
-use rehearsal_gherkin::report::RecordedResults;
-use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_manifest::{Manifest, nearest};
+use rehearsal_report::RecordedResults;
+use rehearsal_report::terminal::color::Painter;
 use rehearsal_run::Exit;
 
 use super::{CommandError, Console, ManifestArgument, VerboseArgument};

@@ -14,8 +14,8 @@ use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
 use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
-use rehearsal_gherkin::report::{RecordedResults, RerunCommand, standard_reports};
 use rehearsal_manifest::Manifest;
+use rehearsal_report::{RecordedResults, RerunCommand, standard_reports};
 use serde_json::{Value, json};
 
 use crate::needs;

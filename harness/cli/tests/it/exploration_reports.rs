@@ -10,9 +10,7 @@ use flate2::read::GzDecoder;
 use rehearsal::internal::{to_results, with_rollout};
 use rehearsal_core::ids::RunId;
 use rehearsal_gherkin::RunInfo;
-use rehearsal_gherkin::report::{
-    Destination, RecordedResults, ReportKind, Reports, RerunCommand, add,
-};
+use rehearsal_report::{Destination, RecordedResults, ReportKind, Reports, RerunCommand, add};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
 use rehearsal_verdict::{Recording, Rerun, Summary, analyze, rollout};
 

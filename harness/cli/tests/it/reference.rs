@@ -313,9 +313,9 @@ fn describe_field(field: &Member) -> String {
 
 #[test]
 fn json_page_describes_every_field() {
-    const SUMMARY: &str = "gherkin/src/report/summary.rs";
-    const OUTCOME: &str = "gherkin/src/runner/outcome.rs";
-    const SCENARIO: &str = "gherkin/src/runner/world.rs";
+    const SUMMARY: &str = "report/src/json.rs";
+    const OUTCOME: &str = "report/src/model/outcome.rs";
+    const SCENARIO: &str = "report/src/model/info.rs";
     const MUTANTS: &str = "mutate/src/results.rs";
     let page = handwritten("json.md");
     let rename = Regex::new(r#"rename = "(\w+)""#).unwrap();

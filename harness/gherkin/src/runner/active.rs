@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use rehearsal_report::{Evidence, RunEvent, ScenarioId, ScenarioOutcome};
 use rehearsal_run::{Exit, Interrupt};
 
-use super::event::{RunEvent, ScenarioId};
 use super::guard::INTERRUPT_GRACE;
-use super::outcome::{Evidence, ScenarioOutcome};
 use super::plan::PlannedScenario;
 use super::project::Limits;
 use super::thread;

@@ -8,13 +8,13 @@
 //! ```
 
 mod active;
-pub(crate) mod event;
+pub(crate) mod close;
 mod guard;
-pub(crate) mod outcome;
 pub(crate) mod plan;
 pub(crate) mod project;
 pub(crate) mod run_id;
 mod thread;
+mod update;
 pub(crate) mod world;
 
 use std::num::NonZeroUsize;
@@ -23,33 +23,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_core::redact::printable;
+use rehearsal_report::{
+    Evidence, Listener, RunEvent, RunInfo, RunResult, ScenarioId, ScenarioOutcome,
+};
 use rehearsal_run::scheduler::{Scheduler, TICK};
 use rehearsal_run::{Exit, Interrupt};
 
 use self::active::ActiveScenarios;
-use self::event::{Message, RunEvent, RunResult, ScenarioId, Update};
-use self::outcome::{Evidence, ScenarioOutcome};
 use self::plan::Plan;
 use self::project::{Limits, Project, Shared};
-use self::world::{Context, Notes, RunInfo};
+use self::update::{Message, Update};
+use self::world::{Context, Notes};
 
 pub use self::guard::{claim_panic, install_panic_hook};
-
-/// Receives the events of a run, in order.
-pub trait Listener {
-    /// Handles an event.
-    fn event(&mut self, event: &RunEvent);
-
-    /// Called about ten times per second while no events arrive, for example to redraw a progress
-    /// bar.
-    fn tick(&mut self) {}
-}
-
-impl<F: FnMut(&RunEvent)> Listener for F {
-    fn event(&mut self, event: &RunEvent) {
-        self(event);
-    }
-}
 
 /// Options for running a plan.
 #[derive(Clone, Copy, Debug)]
@@ -201,7 +188,7 @@ impl<'a> Dispatcher<'a> {
         | RunEvent::ScenarioNote { text, .. }
         | RunEvent::StepStarted { text, .. } = &mut event
         {
-            outcome::sanitize(text);
+            *text = printable(text);
         }
         self.listener.event(&event);
     }
@@ -463,11 +450,10 @@ impl<'a> Dispatcher<'a> {
             worst
         };
         self.evidence.iter_mut().for_each(Evidence::sanitize);
-        self.warnings.iter_mut().for_each(outcome::sanitize);
         let result = RunResult {
             exit,
             evidence: std::mem::take(&mut self.evidence),
-            warnings: std::mem::take(&mut self.warnings),
+            warnings: self.warnings.iter().map(|text| printable(text)).collect(),
             scenarios,
             duration: self.started.elapsed(),
             directory: run.directory.clone(),

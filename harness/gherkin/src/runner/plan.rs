@@ -8,10 +8,8 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use rehearsal_core::ids::MessageName;
+use rehearsal_report::{ScenarioId, ScenarioInfo, ScenarioOutcome};
 
-use super::event::ScenarioId;
-use super::outcome::ScenarioOutcome;
-use super::world::ScenarioInfo;
 use crate::feature::description;
 use crate::library::definition::Handler;
 use crate::library::lookup::Lookup;

@@ -6,9 +6,10 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_report::RunInfo;
 use rehearsal_run::{Interrupt, Origin};
 
-use super::world::{Notes, RunInfo, World};
+use super::world::{Notes, World};
 use crate::{StepError, StepLibrary};
 
 /// Everything that the runner needs to test one system: its world type, its steps, and the setup

@@ -5,14 +5,15 @@ use std::panic::AssertUnwindSafe;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
+use rehearsal_report::{Evidence, RunEvent, ScenarioId, ScenarioOutcome, StepRecord};
 use rehearsal_run::Exit;
 use rehearsal_run::scheduler::{Slot, block_on};
 
-use super::event::{Message, RunEvent, ScenarioId, Update};
+use super::close::CloseResult;
 use super::guard::{self, Guarded, guarded};
-use super::outcome::{CloseResult, Evidence, ScenarioOutcome, StepRecord};
 use super::plan::PlannedScenario;
 use super::project::Limits;
+use super::update::{Message, Update};
 use super::world::{Context, World};
 use crate::Inputs;
 

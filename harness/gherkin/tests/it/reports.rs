@@ -3,7 +3,7 @@
 use std::fs;
 use std::num::NonZeroUsize;
 
-use rehearsal_gherkin::report::Ci;
+use rehearsal_report::Ci;
 use rehearsal_run::Exit;
 use serde_json::{Value, json};
 

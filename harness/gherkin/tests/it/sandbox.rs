@@ -8,11 +8,9 @@ use std::sync::Arc;
 use insta::Settings;
 use miette::Report;
 use regex::Regex;
-use rehearsal_gherkin::report::diagnostic::diagnostic;
-use rehearsal_gherkin::report::{
-    Ci, ReportOptions, Rerun, RerunCommand, Stream, Terminal, TerminalOptions,
-};
 use rehearsal_gherkin::{Plan, Project as _, RunInfo, RunOptions, Selection, new_run_id, rehearse};
+use rehearsal_report::diagnostic::diagnostic;
+use rehearsal_report::{Ci, ReportOptions, Rerun, RerunCommand, Stream, Terminal, TerminalOptions};
 use rehearsal_run::{Exit, Interrupt, Keep};
 
 use crate::toy::{Toy, ToyProject};
@@ -109,7 +107,7 @@ impl Sandbox {
             reports: self.path("reports"),
             rerun,
             keep: Keep::Failed,
-            kept_runs: rehearsal_gherkin::report::DEFAULT_KEPT_RUNS,
+            kept_runs: rehearsal_report::DEFAULT_KEPT_RUNS,
             ci: options.ci,
             requests: Vec::new(),
             out: out.clone(),

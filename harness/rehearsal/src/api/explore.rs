@@ -7,8 +7,8 @@ use std::time::Instant;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_explore::{ExploreError, Outcomes};
-use rehearsal_gherkin::report::{RerunCommand, describe_errors};
 use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, RunOptions, with_shared};
+use rehearsal_report::{RerunCommand, describe_errors};
 use rehearsal_run::{Exit, Interrupt};
 use rehearsal_verdict::{
     Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Rerun, Summary,

@@ -214,7 +214,7 @@ impl Rehearsal {
 
 fn invalid(problems: Problems) -> StepError {
     let report = miette::Report::new(problems);
-    StepError::invalid(rehearsal_gherkin::report::diagnostic::diagnostic(
+    StepError::invalid(rehearsal_report::diagnostic::diagnostic(
         &report, false, None,
     ))
 }

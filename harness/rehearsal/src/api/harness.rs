@@ -13,15 +13,15 @@ use futures::FutureExt as _;
 use miette::{IntoDiagnostic as _, Report, miette};
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::report::RerunCommand;
-use rehearsal_gherkin::report::diagnostic::diagnostic;
-use rehearsal_gherkin::report::terminal::color::Painter;
-use rehearsal_gherkin::report::terminal::results::format_scenario;
 use rehearsal_gherkin::{
     FeatureText, Listener as _, Parameters, Plan, Problems, Project as _, RunOptions, RunResult,
     StepDefinition, StepLibrary,
 };
 use rehearsal_manifest::Manifest;
+use rehearsal_report::RerunCommand;
+use rehearsal_report::diagnostic::diagnostic;
+use rehearsal_report::terminal::color::Painter;
+use rehearsal_report::terminal::results::format_scenario;
 use rehearsal_run::Interrupt;
 
 use super::explore::{Exploration, ExploreOptions};

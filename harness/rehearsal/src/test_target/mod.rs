@@ -12,13 +12,13 @@ use std::{env, fmt};
 
 use rehearsal_core::text::plural;
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::report::diagnostic::diagnostic;
-use rehearsal_gherkin::report::{
-    Annotations, Ci, Report as _, ReportOptions, RerunCommand, Stream, test_name,
-};
 use rehearsal_gherkin::{
     PathFilter, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
     TagExpression, new_run_id,
+};
+use rehearsal_report::diagnostic::diagnostic;
+use rehearsal_report::{
+    Annotations, Ci, Report as _, ReportOptions, RerunCommand, Stream, test_name,
 };
 use rehearsal_run::{Exit, Interrupt, Keep, RunDirectory};
 
@@ -336,7 +336,7 @@ pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOpti
         reports: target.reports.clone(),
         rerun,
         keep: Keep::default(),
-        kept_runs: gherkin::report::DEFAULT_KEPT_RUNS,
+        kept_runs: rehearsal_report::DEFAULT_KEPT_RUNS,
         // `try_run` writes the annotations itself, after the test results.
         ci: Ci {
             annotations: false,

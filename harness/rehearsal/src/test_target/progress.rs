@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use rehearsal_core::normalized::SqlDetail;
-use rehearsal_gherkin::report::RerunCommand;
-use rehearsal_gherkin::report::terminal::color::Painter;
-use rehearsal_gherkin::report::terminal::results::format_scenario;
 use rehearsal_gherkin::{RunEvent, ScenarioInfo};
+use rehearsal_report::RerunCommand;
+use rehearsal_report::terminal::color::Painter;
+use rehearsal_report::terminal::results::format_scenario;
 use rehearsal_run::Exit;
 
 pub(super) struct Progress<'a> {

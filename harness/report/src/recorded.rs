@@ -33,7 +33,7 @@ pub enum LoadRunError {
         path: PathBuf,
         source: serde_json::Error,
     },
-    #[error("{path} uses unsupported format version {found} (expected {known})", path = .path.display(), known = super::summary::VERSION)]
+    #[error("{path} uses unsupported format version {found} (expected {known})", path = .path.display(), known = super::json::VERSION)]
     #[diagnostic(help("use the version of rehearse that wrote this file"))]
     Version { path: PathBuf, found: u32 },
     #[error("cannot read {path}: {format}", path = .path.display())]
@@ -149,11 +149,11 @@ impl RecordedResults {
             path: path.clone(),
             source,
         };
-        if let Err(format) = format::check_json(&text, super::summary::VERSION) {
+        if let Err(format) = format::check_json(&text, super::json::VERSION) {
             return Err(LoadRunError::Newer { path, format });
         }
         let Version { version } = serde_json::from_str(&text).map_err(to_load_error)?;
-        if version != super::summary::VERSION {
+        if version != super::json::VERSION {
             return Err(LoadRunError::Version {
                 path,
                 found: version,

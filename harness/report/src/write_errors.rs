@@ -59,7 +59,7 @@ fn inner_code(error: &std::io::Error) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::file;
+    use crate::file;
 
     #[test]
     fn groups_errors_by_cause() {

@@ -14,8 +14,8 @@ use super::live::Live;
 use super::results;
 use super::screen::Screen;
 use super::timings::Timings;
-use crate::report::rerun_command::RerunCommand;
-use crate::report::{Report, ReportError};
+use crate::rerun_command::RerunCommand;
+use crate::{Report, ReportError};
 use crate::{RunEvent, RunInfo, ScenarioId, ScenarioInfo, ScenarioOutcome};
 
 /// Terminal capabilities and output preferences.

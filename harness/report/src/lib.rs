@@ -16,17 +16,18 @@ pub mod diagnostic;
 mod file;
 mod github;
 mod html;
+mod json;
 mod junit;
 mod markdown;
 mod messages;
-pub(crate) mod recorded;
+mod model;
+mod recorded;
 mod request;
 mod rerun;
 mod rerun_command;
 mod retention;
 mod sarif;
 mod set;
-mod summary;
 pub mod terminal;
 mod write_errors;
 
@@ -35,16 +36,19 @@ use std::io;
 
 use rehearsal_run::{Exit, explain_hints};
 
-use crate::{Evidence, Listener, RunEvent, RunResult, ScenarioOutcome};
-
 pub use ci::Ci;
 pub use destination::{Destination, Stream};
 pub use file::ReportError;
 pub use github::Annotations;
 pub use html::Html;
+pub use json::Json;
 pub use junit::Junit;
 pub use markdown::Markdown;
 pub use messages::Messages;
+pub use model::event::{Listener, RunEvent, RunResult};
+pub use model::info::{Cell, RunInfo, ScenarioId, ScenarioInfo};
+pub use model::outcome::{Evidence, FinalTotal, Row, ScenarioOutcome, StepRecord, Warning};
+pub(crate) use model::outcome::{from_seconds, seconds};
 pub use recorded::{LoadRunError, RecordedResults};
 pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
@@ -52,7 +56,6 @@ pub use rerun_command::RerunCommand;
 pub use rerun_command::test_name;
 pub use retention::{DEFAULT_KEPT_RUNS, Pruner, update_latest};
 pub use set::{ReportOptions, add, standard_reports};
-pub use summary::Summary;
 #[cfg(feature = "terminal")]
 pub use terminal::{Terminal, TerminalOptions};
 pub use write_errors::describe_errors;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use rehearsal_run::Keep;
 
 use super::{
-    Annotations, Ci, Destination, Html, Junit, Markdown, Messages, Pruner, Report as _,
-    ReportError, ReportKind, ReportRequest, Reports, Rerun, RerunCommand, Stream, Summary,
+    Annotations, Ci, Destination, Html, Json, Junit, Markdown, Messages, Pruner, Report as _,
+    ReportError, ReportKind, ReportRequest, Reports, Rerun, RerunCommand, Stream,
 };
 use crate::{RunEvent, RunInfo};
 
@@ -39,7 +39,7 @@ impl ReportOptions {
             scenarios: Vec::new(),
             jobs: 1,
         };
-        Summary::new(run.directory.join("summary.json"), self.rerun.clone()).event(&event)?;
+        Json::new(run.directory.join("summary.json"), self.rerun.clone()).event(&event)?;
         Pruner::new(&self.reports, self.keep, self.kept_runs).event(&event)
     }
 
@@ -75,7 +75,7 @@ pub fn standard_reports(
     let mut reports = Reports::new();
     if with_summary {
         let path = directory.join("summary.json");
-        reports.add(Summary::new(path, rerun.clone()));
+        reports.add(Json::new(path, rerun.clone()));
     }
     for (kind, name) in [
         (ReportKind::Junit, "junit.xml"),
@@ -98,7 +98,7 @@ pub fn add(
 ) {
     match kind {
         ReportKind::Junit => reports.add(Junit::new(destination, rerun.clone())),
-        ReportKind::Json => reports.add(Summary::new(destination, rerun.clone())),
+        ReportKind::Json => reports.add(Json::new(destination, rerun.clone())),
         ReportKind::Rerun => reports.add(Rerun::new(destination)),
         ReportKind::Sarif => reports.add(super::sarif::Sarif(destination)),
         ReportKind::Html => reports.add(Html::new(destination, rerun.clone())),

@@ -19,7 +19,7 @@ use crate::{Evidence, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcom
 pub(super) const VERSION: u32 = 2;
 
 /// The JSON report.
-pub struct Summary {
+pub struct Json {
     destination: Destination,
     rerun: RerunCommand,
     started: Instant,
@@ -69,7 +69,7 @@ struct SummaryEntry<'a> {
     outcome: Option<&'a ScenarioOutcome>,
 }
 
-impl Summary {
+impl Json {
     pub fn new(destination: impl Into<Destination>, rerun: RerunCommand) -> Self {
         Self {
             destination: destination.into(),
@@ -151,7 +151,7 @@ impl Summary {
     }
 }
 
-impl Report for Summary {
+impl Report for Json {
     fn event(&mut self, event: &RunEvent) -> Result<(), ReportError> {
         match event {
             RunEvent::RunStarted { run, scenarios, .. } => {

@@ -6,14 +6,9 @@ use std::time::Duration;
 
 use rehearsal_run::Exit;
 use rehearsal_run::finding::{Fact, FindingReport, JobReport};
-use serde::{Deserialize, Serialize};
 
+use super::info::{RunInfo, ScenarioId, ScenarioInfo};
 use super::outcome::{Evidence, ScenarioOutcome};
-use super::world::{RunInfo, ScenarioInfo};
-
-/// A scenario's index in the [`Plan`](crate::Plan).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ScenarioId(pub usize);
 
 /// An event in a run.
 #[derive(Clone, Debug)]
@@ -62,6 +57,22 @@ pub enum RunEvent {
     RunEnded {
         result: Arc<RunResult>,
     },
+}
+
+/// Receives the events of a run, in order.
+pub trait Listener {
+    /// Handles an event.
+    fn event(&mut self, event: &RunEvent);
+
+    /// Called about ten times per second while no events arrive, for example to redraw a progress
+    /// bar.
+    fn tick(&mut self) {}
+}
+
+impl<F: FnMut(&RunEvent)> Listener for F {
+    fn event(&mut self, event: &RunEvent) {
+        self(event);
+    }
 }
 
 /// The result of a run.
@@ -187,18 +198,3 @@ impl RunResult {
             .count()
     }
 }
-
-/// A message from a worker thread to the thread that coordinates the run. That thread forwards
-/// events to the reports one at a time.
-#[derive(Debug)]
-pub(crate) enum Update {
-    Run(RunEvent),
-    /// A scenario started a phase, such as setup or a step, that must finish within `timeout`.
-    Phase {
-        scenario: ScenarioId,
-        name: String,
-        timeout: Duration,
-    },
-}
-
-pub(crate) type Message = rehearsal_run::scheduler::Message<Update>;

@@ -1,5 +1,6 @@
 //! The outcome of a scenario and the evidence for its verdict.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,7 +8,32 @@ use rehearsal_core::redact::printable;
 use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
-use crate::{Row, StepError, error_chain};
+/// One row of a table that compares expected and actual values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    pub name: String,
+    pub expected: String,
+    pub actual: String,
+}
+
+impl Row {
+    /// Creates a row. Values are compared by their `Display` output.
+    pub fn new(
+        name: impl Into<String>,
+        expected: impl fmt::Display,
+        actual: impl fmt::Display,
+    ) -> Self {
+        Self {
+            name: name.into(),
+            expected: expected.to_string(),
+            actual: actual.to_string(),
+        }
+    }
+
+    pub fn is_match(&self) -> bool {
+        self.expected == self.actual
+    }
+}
 
 /// One reason why a scenario did not pass.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +102,7 @@ impl Evidence {
     }
 
     /// Masks secrets and escapes control characters.
-    pub(crate) fn sanitize(&mut self) {
+    pub fn sanitize(&mut self) {
         let rows = self.rows.iter_mut();
         let cells = rows.flat_map(|row| [&mut row.name, &mut row.expected, &mut row.actual]);
         let texts = cells.chain([&mut self.message]).chain(&mut self.help);
@@ -91,39 +117,14 @@ impl Evidence {
     }
 
     /// Returns the ID in `rule`, or otherwise the ID in `finding`.
-    pub(crate) fn id(&self) -> Option<&str> {
+    pub fn id(&self) -> Option<&str> {
         self.rule.as_deref().or(self.finding.as_deref())
     }
 
-    pub(crate) fn at_step(mut self, step: Option<usize>) -> Self {
+    #[must_use]
+    pub fn at_step(mut self, step: Option<usize>) -> Self {
         self.step = step;
         self
-    }
-}
-
-impl From<StepError> for Evidence {
-    fn from(error: StepError) -> Self {
-        match error {
-            StepError::Failed {
-                message,
-                rows,
-                entries,
-                timed_out,
-            } => Self {
-                timed_out,
-                ..Self::new(Exit::Failed, message)
-                    .with_rows(rows)
-                    .with_entries(entries)
-            },
-            StepError::Inconclusive(message) => Self::new(Exit::Inconclusive, message),
-            StepError::Invalid { message, help } => Self {
-                help,
-                ..Self::new(Exit::Invalid, message)
-            },
-            StepError::HarnessError(error) => {
-                Self::new(Exit::HarnessError, error_chain(error.as_ref()))
-            }
-        }
     }
 }
 
@@ -202,9 +203,9 @@ pub struct ScenarioOutcome {
 
 impl ScenarioOutcome {
     /// The start of the ID of each warning that `--check` adds.
-    pub(crate) const GATE_WARNING: &str = "check-";
+    pub const GATE_WARNING: &str = "check-";
 
-    pub(crate) fn started(steps: Vec<StepRecord>) -> Self {
+    pub fn started(steps: Vec<StepRecord>) -> Self {
         Self {
             verdict: Exit::Passed,
             label: None,
@@ -232,7 +233,7 @@ impl ScenarioOutcome {
 
     /// Adds evidence. If its verdict is more severe than the scenario's verdict, it becomes the
     /// scenario's verdict.
-    pub(crate) fn add(&mut self, evidence: Evidence) {
+    pub fn add(&mut self, evidence: Evidence) {
         self.verdict = self.verdict.max(evidence.verdict);
         self.evidence.push(evidence);
     }
@@ -255,7 +256,7 @@ impl ScenarioOutcome {
 
     /// Puts `excuses` first, and makes the failures recorded so far inconclusive. Does nothing if there
     /// are no excuses.
-    pub(crate) fn excuse(&mut self, excuses: Vec<Evidence>) {
+    pub fn excuse(&mut self, excuses: Vec<Evidence>) {
         if excuses.is_empty() {
             return;
         }
@@ -279,7 +280,7 @@ impl ScenarioOutcome {
     ///
     /// Call this if the harness refused some traffic or could not match it to a message, because that
     /// can make a correct system appear to fail.
-    pub(crate) fn mark_ambiguous(&mut self) {
+    pub fn mark_ambiguous(&mut self) {
         for evidence in &mut self.evidence {
             if evidence.verdict == Exit::Failed {
                 evidence.verdict = Exit::HarnessError;
@@ -295,7 +296,7 @@ impl ScenarioOutcome {
 
     /// Records `reason` as a harness error, and changes all `Failed` and `Inconclusive` evidence to
     /// `HarnessError`. Call this if the harness did not see all of the system's activity.
-    pub(crate) fn invalidate(&mut self, reason: String) {
+    pub fn invalidate(&mut self, reason: String) {
         self.evidence
             .insert(0, Evidence::new(Exit::HarnessError, reason));
         self.verdict = Exit::HarnessError;
@@ -308,7 +309,7 @@ impl ScenarioOutcome {
     }
 
     /// Masks secrets and escapes control characters.
-    pub(crate) fn sanitize(&mut self) {
+    pub fn sanitize(&mut self) {
         let evidence = self.evidence.iter_mut().chain(&mut self.known);
         evidence.for_each(Evidence::sanitize);
         let warnings = self.warnings.iter_mut().map(|warning| &mut warning.message);
@@ -333,80 +334,7 @@ impl ScenarioOutcome {
     }
 }
 
-/// The results of [`World::close`](crate::World::close).
-#[derive(Clone, Debug, Default)]
-pub struct CloseResult {
-    /// Problems found by the final checks, such as violated invariants and unconfirmed faults.
-    pub evidence: Vec<Evidence>,
-    pub warnings: Vec<Warning>,
-    pub totals: Vec<FinalTotal>,
-    pub history: Option<PathBuf>,
-    /// The facts that show the cause of a failure, such as the last error of a process.
-    pub context: Vec<String>,
-    /// The history lines that explain the verdict.
-    pub excerpt: Vec<String>,
-    /// Whether the harness could not interpret some of the system's calls. If so, a failed step is
-    /// reported as a harness error, because the system may not be at fault.
-    pub ambiguous: bool,
-    /// If set, the scenario's results cannot be trusted, and this text explains why.
-    pub invalid_reason: Option<String>,
-    /// The ways in which the scenario did not do what it says, if they can explain its failed step.
-    /// That step is then inconclusive.
-    pub excuses: Vec<Evidence>,
-}
-
-impl CloseResult {
-    /// Returns an empty result.
-    pub fn empty() -> Self {
-        Self::default()
-    }
-
-    #[must_use]
-    pub fn with_evidence(mut self, evidence: Evidence) -> Self {
-        self.evidence.push(evidence);
-        self
-    }
-
-    #[must_use]
-    pub fn with_warnings(mut self, warnings: Vec<Warning>) -> Self {
-        self.warnings = warnings;
-        self
-    }
-
-    #[must_use]
-    pub fn with_total(mut self, name: impl Into<String>, value: impl std::fmt::Display) -> Self {
-        self.totals.push(FinalTotal::new(name, value));
-        self
-    }
-
-    /// Sets whether the harness could not interpret some of the system's calls.
-    #[must_use]
-    pub fn ambiguous(mut self, ambiguous: bool) -> Self {
-        self.ambiguous = ambiguous;
-        self
-    }
-
-    /// Marks the scenario's results as untrustworthy if `reason` is set.
-    #[must_use]
-    pub fn with_invalid_reason(mut self, reason: Option<String>) -> Self {
-        self.invalid_reason = reason.or(self.invalid_reason);
-        self
-    }
-
-    #[must_use]
-    pub fn with_excerpt(mut self, excerpt: Vec<String>) -> Self {
-        self.excerpt = excerpt;
-        self
-    }
-
-    #[must_use]
-    pub fn with_history(mut self, path: impl Into<PathBuf>) -> Self {
-        self.history = Some(path.into());
-        self
-    }
-}
-
-pub(super) fn sanitize(text: &mut String) {
+pub(crate) fn sanitize(text: &mut String) {
     *text = printable(text);
 }
 

@@ -1,0 +1,5 @@
+//! The results from which every report is built.
+
+pub(crate) mod event;
+pub(crate) mod info;
+pub(crate) mod outcome;
