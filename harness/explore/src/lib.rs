@@ -41,6 +41,6 @@ pub use driver::{Progress, explore};
 pub use error::ExploreError;
 pub use exploration::Exploration;
 pub use observe::replay::{Replay, replay};
-pub use results::{Outcomes, merge, read, read_recording, resume, save_report};
+pub use results::{Outcomes, merge, read, read_recording, resume};
 pub use run::trial::{Inspection, Suspicion};
 pub use system::timings::Timings;

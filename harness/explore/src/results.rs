@@ -12,14 +12,14 @@ use flate2::write::GzEncoder;
 use rehearsal_core::redact::redactor;
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Shard;
-use rehearsal_run::accepted::{FileError, read_json, replace_json, write_file};
+use rehearsal_run::accepted::{FileError, read_json, replace_json};
 use rehearsal_run::shards::{Command, ShardFile, copy_files};
+use rehearsal_verdict::Mark;
 use rehearsal_verdict::model::flow::Flow;
 use rehearsal_verdict::model::outcome::Outcome;
 use rehearsal_verdict::model::point::{TestCase, TestKey};
 use rehearsal_verdict::plan::TestPlan;
 use rehearsal_verdict::recording::{self, Recording};
-use rehearsal_verdict::{Effort, Mark, Summary};
 
 const PLAN: &str = "plan.json";
 const POINTS: &str = "points.jsonl";
@@ -69,20 +69,6 @@ impl OutcomeLog {
         let written = self.file.write_all(redactor().json(&line).as_bytes());
         written.map_err(|error| FileError::new("write", &self.path, error))
     }
-}
-
-/// Saves the unabridged text of `summary` as `report.txt` in `directory`, and returns its path.
-///
-/// # Errors
-/// If the file cannot be written.
-pub fn save_report(
-    summary: &Summary<'_>,
-    effort: &Effort,
-    directory: &Path,
-) -> Result<PathBuf, FileError> {
-    let path = directory.join("report.txt");
-    write_file(&path, &summary.full_text(effort))?;
-    Ok(path)
 }
 
 /// Saves `recording` in its run's directory, with its secrets masked.

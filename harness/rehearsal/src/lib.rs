@@ -32,12 +32,10 @@
 #![warn(missing_docs)]
 
 mod api;
-mod exploration_report;
 mod helper;
 #[cfg(feature = "logging")]
 mod logging;
 mod programs;
-mod rollout_report;
 #[cfg(feature = "sqs")]
 #[allow(missing_docs, reason = "internal")]
 mod serve_queue;
@@ -54,12 +52,11 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 pub mod explore {
     pub use rehearsal_core::state::StoreKind;
     pub use rehearsal_manifest::presets::Shape;
-    pub use rehearsal_run::finding::Severity;
     pub use rehearsal_verdict::{
         BadField, Change, Coverage, CrashPoint, DamageKey, Damaged, Difference, DifferenceKind,
         Direction, Expectation, Extra, FaultKind, Finding, FollowUp, Gap, Mark, MarkReason,
-        Obstacle, Outcome as TestOutcome, Owner, Phase, ReasonId, SecondChance, Site, TestCase,
-        Warning,
+        Obstacle, Outcome as TestOutcome, Owner, Phase, ReasonId, SecondChance, Severity, Site,
+        TestCase, Warning,
     };
 
     pub use crate::api::{Exploration, ExploreOptions};
@@ -68,10 +65,8 @@ pub mod explore {
 /// Used by the `rehearse` command. Not part of the public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::exploration_report::{is_derived, to_results};
     #[cfg(feature = "logging")]
     pub use crate::logging::init as init_logging;
-    pub use crate::rollout_report::with_rollout;
 
     #[cfg(feature = "sqs")]
     pub mod serve_queue {

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RunId;
-use rehearsal_run::finding::{Fact, FindingReport, JobReport};
 use rehearsal_run::{Exit, Origin};
+use rehearsal_verdict::JobReport;
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
+use crate::model::finding::{Fact, FindingReport};
 use crate::{Evidence, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 /// The version of the file format. Increment it for changes that would break programs that read the

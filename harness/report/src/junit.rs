@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use rehearsal_core::redact::redactor;
-use rehearsal_run::finding::FindingReport;
 use rehearsal_run::{Exit, Origin};
 
 use super::rerun_command::RerunCommand;
 use super::terminal::table;
 use super::{Destination, Report, ReportError};
+use crate::model::finding::FindingReport;
 use crate::{Evidence, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// Writes `junit.xml`.

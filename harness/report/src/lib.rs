@@ -1,5 +1,6 @@
 //! Reports of a run. All of them are built from the same stream of [`RunEvent`]s, so they always
-//! agree.
+//! agree. The scenario runner sends those events itself. [`Explored`] and [`RolledOut`] print the typed
+//! results of `rehearsal-verdict`, and give a [`Tested`] from which the same events follow.
 //!
 //! | file in `reports/<run>/` | contents |
 //! |---|---|
@@ -13,12 +14,15 @@
 mod ci;
 mod destination;
 pub mod diagnostic;
+mod exploration;
 mod file;
+mod finding;
 mod github;
 mod html;
 mod json;
 mod junit;
 mod markdown;
+mod mermaid;
 mod messages;
 mod model;
 mod recorded;
@@ -26,9 +30,11 @@ mod request;
 mod rerun;
 mod rerun_command;
 mod retention;
+mod rollout;
 mod sarif;
 mod set;
 pub mod terminal;
+mod tested;
 mod write_errors;
 
 use std::collections::BTreeMap;
@@ -38,6 +44,7 @@ use rehearsal_run::{Exit, explain_hints};
 
 pub use ci::Ci;
 pub use destination::{Destination, Stream};
+pub use exploration::{Explored, Section, TestCommand};
 pub use file::ReportError;
 pub use github::Annotations;
 pub use html::Html;
@@ -46,6 +53,7 @@ pub use junit::Junit;
 pub use markdown::Markdown;
 pub use messages::Messages;
 pub use model::event::{Listener, RunEvent, RunResult};
+pub use model::finding::{Fact, FindingReport};
 pub use model::info::{Cell, RunInfo, ScenarioId, ScenarioInfo};
 pub use model::outcome::{Evidence, FinalTotal, Row, ScenarioOutcome, StepRecord, Warning};
 pub(crate) use model::outcome::{from_seconds, seconds};
@@ -55,9 +63,11 @@ pub use rerun::Rerun;
 pub use rerun_command::RerunCommand;
 pub use rerun_command::test_name;
 pub use retention::{DEFAULT_KEPT_RUNS, Pruner, update_latest};
+pub use rollout::RolledOut;
 pub use set::{ReportOptions, add, standard_reports};
 #[cfg(feature = "terminal")]
 pub use terminal::{Terminal, TerminalOptions};
+pub use tested::{Tested, is_derived};
 pub use write_errors::describe_errors;
 
 /// A consumer of run events that writes one report.

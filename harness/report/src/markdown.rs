@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use rehearsal_core::escape::{html, markdown_block, markdown_line};
 use rehearsal_run::Exit;
-use rehearsal_run::finding::FindingReport;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts, scenario_hints};
+use crate::model::finding::FindingReport;
 use crate::{RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The Markdown report.
@@ -174,7 +174,7 @@ fn write_finding(page: &mut String, finding: &FindingReport, with_diagrams: bool
             let _ = writeln!(
                 page,
                 "<details{state}><summary>{caption}</summary>\n\n```mermaid\n{}```\n\n</details>\n",
-                diagram.to_mermaid()
+                super::mermaid::source(diagram)
             );
         }
     }

@@ -8,10 +8,11 @@ use std::time::Duration;
 use rehearsal_core::format::{self, NewerFormat};
 use rehearsal_core::ids::RunId;
 use rehearsal_core::redact::printable;
-use rehearsal_run::finding::{Fact, FindingReport, JobReport};
 use rehearsal_run::{Exit, Origin};
+use rehearsal_verdict::JobReport;
 use serde::Deserialize;
 
+use crate::model::finding::{Fact, FindingReport};
 use crate::{
     Evidence, Listener, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, from_seconds,
 };
@@ -99,18 +100,23 @@ impl RecordedResults {
             .iter_mut()
             .flat_map(Origin::texts_mut)
             .for_each(sanitize);
-        result
-            .jobs
-            .iter_mut()
-            .flat_map(JobReport::texts_mut)
-            .for_each(sanitize);
+        for job in &mut result.jobs {
+            let JobReport {
+                name,
+                never_ran,
+                crashes: _,
+                errors: _,
+                repeats: _,
+                races: _,
+                hangs: _,
+                partly_tested: _,
+                findings: _,
+            } = job;
+            never_ran.iter_mut().chain([name]).for_each(sanitize);
+        }
         let facts = result.coverage.iter_mut().flatten();
         facts.map(|fact| &mut fact.text).for_each(sanitize);
-        result
-            .findings
-            .iter_mut()
-            .flat_map(FindingReport::texts_mut)
-            .for_each(sanitize);
+        result.findings.iter_mut().for_each(FindingReport::sanitize);
         for (info, outcome) in &mut result.scenarios {
             let ScenarioInfo {
                 name,
@@ -119,7 +125,10 @@ impl RecordedResults {
                 feature,
                 rule,
                 tags,
-                ..
+                id: _,
+                line: _,
+                seed: _,
+                repetition: _,
             } = Arc::make_mut(info);
             for text in [path, feature].into_iter().chain(rule).chain(tags) {
                 *text = rehearsal_core::escape::terminal(text).into_owned();

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use rehearsal_run::Exit;
-use rehearsal_run::finding::FindingReport;
 use serde_json::{Value, json};
 
 use super::{Destination, Report, ReportError};
+use crate::model::finding::FindingReport;
 use crate::{RunEvent, RunResult};
 
 const SCHEMA: &str = "https://json.schemastore.org/sarif-2.1.0.json";

@@ -6,7 +6,6 @@
 
 pub mod accepted;
 mod exit;
-pub mod finding;
 mod hints;
 mod interrupt;
 mod keep;

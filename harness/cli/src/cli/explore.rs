@@ -13,21 +13,21 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use rehearsal::internal::suite::Suite;
-use rehearsal::internal::{is_derived, to_results};
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::{Exploration, ExploreError, Outcomes, explore as run, resume, save_report};
+use rehearsal_explore::{Exploration, ExploreError, Outcomes, explore as run, resume};
 use rehearsal_gherkin::{Evidence, RunInfo, RunResult};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::is_sample;
 use rehearsal_report::terminal::StatusBar;
-use rehearsal_report::{ReportOptions, Stream};
-use rehearsal_run::finding::{FindingReport, Severity};
+use rehearsal_report::{
+    Explored, FindingReport, ReportOptions, Section, Stream, TestCommand, Tested, is_derived,
+};
 use rehearsal_run::shards::{Command, ShardFile};
-use rehearsal_run::{Exit, command_line};
+use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun, Status};
-use rehearsal_verdict::{Effort, Mark, Outcome, Request, Rerun, Section, Summary, TestCase};
+use rehearsal_verdict::{Effort, Mark, Outcome, Request, Severity, Summary, TestCase};
 
 use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
@@ -122,7 +122,7 @@ pub(super) fn explore(
     let sql = arguments.verbose.sql();
     let suite = Arc::new(suite);
     let deny = arguments.gate.deny;
-    let rerun = Rerun::Command([scope.to_args(), deny.to_args(), system.to_args()].concat());
+    let rerun = TestCommand::Command([scope.to_args(), deny.to_args(), system.to_args()].concat());
     let printer = ProgressPrinter::new(suite.manifest(), sql, &rerun, gate.accepted.as_ref());
     let output = ProgressOutput {
         printer,
@@ -141,10 +141,9 @@ pub(super) fn explore(
         Ok(results) => results,
         // The exploration ended without results. Still write the reports, with the error in them.
         Err(error) => {
-            let results = to_results(
+            let results = Tested::nothing().into_results(
                 &info,
                 &manifest,
-                None,
                 vec![error.to_evidence()],
                 started.elapsed(),
             );
@@ -158,8 +157,8 @@ pub(super) fn explore(
         denies_warnings: deny.denies_warnings(),
         ..GatedRun::new(&exploration.plan, &exploration.outcomes, &request)
     };
-    let summary = summarize(&gate, &run, rerun).with_shard(request.shard);
-    print_results(&summary, &exploration, &request, arguments, console)?;
+    let report = summarize(&gate, &run, request.shard, rerun);
+    print_results(&report, &exploration, &request, arguments, console)?;
     let interruption = exploration.interrupted.then(|| {
         let command = resume_command(arguments, &request);
         let message = format!("interrupted; resume with `{command}`");
@@ -167,7 +166,7 @@ pub(super) fn explore(
         Evidence::new(Exit::Interrupted, message)
     });
     let conclusion = Conclusion {
-        summary,
+        report,
         run,
         accept_command: accept_command(&scope, system, &arguments.gate),
         evidence: Vec::from_iter(interruption),
@@ -349,19 +348,20 @@ pub(super) fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandE
 
 /// Writes the full report to the run directory, and prints a shorter one.
 fn print_results(
-    summary: &Summary<'_>,
+    report: &Explored<'_>,
     exploration: &Exploration,
     request: &Request,
     arguments: &ExploreArguments,
     console: &mut Console,
 ) -> Result<(), CommandError> {
     let sql = arguments.verbose.sql();
-    save_report(summary, &exploration.effort, &request.directory)
+    report
+        .save(&exploration.effort, &request.directory)
         .map_err(CommandError::harness_error)?;
-    print_findings(summary, sql, console);
-    let mut text = summary.ending(&exploration.effort, sql);
-    let planned = summary.tests().len();
-    let untested = summary.not_run();
+    print_findings(report, sql, console);
+    let mut text = report.ending(&exploration.effort, sql);
+    let planned = report.summary.tests().len();
+    let untested = report.summary.not_run();
     if untested > 0 && request.until.is_some() && !exploration.interrupted {
         let command = resume_command(arguments, request);
         let _ = writeln!(
@@ -376,14 +376,14 @@ fn print_results(
     Ok(())
 }
 
-fn print_findings(summary: &Summary<'_>, sql: SqlDetail, console: &mut Console) {
+fn print_findings(report: &Explored<'_>, sql: SqlDetail, console: &mut Console) {
     console.print("\n");
     let mut is_spaced = true;
     for Section {
         verdict,
         heading,
         body,
-    } in summary.sections(sql)
+    } in report.sections(sql)
     {
         let heading = printable(&heading);
         let heading = match verdict {
@@ -404,15 +404,18 @@ fn print_findings(summary: &Summary<'_>, sql: SqlDetail, console: &mut Console) 
 fn summarize<'a>(
     files: &AcceptedFiles<AcceptedFindings>,
     run: &GatedRun<'a>,
-    rerun: Rerun,
-) -> Summary<'a> {
+    shard: Option<Shard>,
+    rerun: TestCommand,
+) -> Explored<'a> {
     let accepted = files
         .accepted
         .as_ref()
         .filter(|_| !run.plan.tests.is_empty());
-    Summary::new(run.plan, run.outcomes, rerun)
+    let summary = Summary::new(run.plan, run.outcomes)
+        .with_shard(shard)
         .with_denied_warnings(run.denies_warnings)
-        .with_gate(accepted.map(|accepted| accepted.check(run)))
+        .with_gate(accepted.map(|accepted| accepted.check(run)));
+    Explored { summary, rerun }
 }
 
 /// Returns the command that resumes an interrupted run.
@@ -431,7 +434,7 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
 
 /// A finished exploration, or the merged shards of one.
 struct Conclusion<'a> {
-    summary: Summary<'a>,
+    report: Explored<'a>,
     run: GatedRun<'a>,
     /// The command that accepts the current findings.
     accept_command: String,
@@ -453,14 +456,16 @@ impl Conclusion<'_> {
     ) -> Result<Exit, CommandError> {
         // A test with a harness error may have been the only one to show a finding.
         let is_complete = self.evidence.is_empty()
-            && self.summary.shortfall().is_none()
+            && self.report.summary.shortfall().is_none()
             && self
                 .run
                 .outcomes
                 .iter()
                 .all(|outcome| outcome.mark != Mark::Error);
-        let tests = Some(&self.summary);
-        let results = to_results(info, manifest, tests, self.evidence, self.duration);
+        let results =
+            self.report
+                .tested()
+                .into_results(info, manifest, self.evidence, self.duration);
         let exit = results.result.exit;
         print_tally(&results, console);
         let written = options.map_or(Exit::Passed, |options| {
@@ -476,7 +481,7 @@ impl Conclusion<'_> {
         print_verdict(
             &results.result,
             exit,
-            &self.summary,
+            &self.report.summary,
             &self.accept_command,
             console,
         );
@@ -603,18 +608,19 @@ pub(super) fn merge(
         repeated: &[],
         denies_warnings: gate.deny.denies_warnings(),
     };
-    let rerun = Rerun::Command([scope.to_args(), gate.deny.to_args(), system.to_args()].concat());
-    let summary = summarize(&files, &run, rerun);
+    let rerun =
+        TestCommand::Command([scope.to_args(), gate.deny.to_args(), system.to_args()].concat());
+    let report = summarize(&files, &run, None, rerun);
     let duration = merged.outcomes.iter().map(|outcome| outcome.duration).sum();
-    print_findings(&summary, sql, console);
+    print_findings(&report, sql, console);
     let effort = Effort {
         tested: merged.outcomes.len(),
         duration,
         ..Effort::default()
     };
-    console.print(&summary.ending(&effort, sql));
+    console.print(&report.ending(&effort, sql));
     let conclusion = Conclusion {
-        summary,
+        report,
         run,
         accept_command: accept_command(&scope, system, gate),
         evidence: problems,

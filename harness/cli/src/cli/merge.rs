@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use rehearsal::internal::is_derived;
 use rehearsal_gherkin::{Evidence, KnownFailures, RunInfo, RunResult, ScenarioId, ScenarioOutcome};
-use rehearsal_report::{RecordedResults, ReportOptions};
+use rehearsal_report::{RecordedResults, ReportOptions, is_derived};
 use rehearsal_run::shards::{Command, SUMMARY, Shards, copy_files};
 use rehearsal_run::{Exit, Origin};
 

@@ -8,18 +8,17 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _};
-use rehearsal::internal::{is_derived, to_results, with_rollout};
 use rehearsal_core::duration::describe;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_explore::rollout::{self as driver, Progress, RolloutError, Setup};
 use rehearsal_gherkin::{Evidence, RunInfo, RunOptions};
 use rehearsal_manifest::Manifest;
-use rehearsal_report::ReportOptions;
+use rehearsal_report::{ReportOptions, RolledOut, Tested, is_derived};
 use rehearsal_run::accepted::write_file;
-use rehearsal_run::finding::{Severity, align};
 use rehearsal_run::shards::{Command, ShardFile, copy_files};
 use rehearsal_run::{Exit, Shard};
+use rehearsal_verdict::Severity;
 use rehearsal_verdict::rollout::{
     AcceptedRollout, FILE, Gate, Judged, Order, Recording, Report, Request, judge,
 };
@@ -156,10 +155,9 @@ pub(super) fn rollout(
     let (recording, jobs) = match ran {
         Ok(ran) => ran,
         Err(error) => {
-            let results = to_results(
+            let results = Tested::nothing().into_results(
                 &info,
                 &path,
-                None,
                 vec![error.to_evidence()],
                 started.elapsed(),
             );
@@ -377,7 +375,6 @@ impl Conclusion<'_> {
                 accepted: None,
                 denies_warnings: self.gate.deny.denies_warnings(),
             },
-            system: &arguments,
         };
         let checked = Report {
             gate: Gate {
@@ -387,14 +384,15 @@ impl Conclusion<'_> {
             ..report
         };
         let path = self.system.manifest.path();
-        let results = to_results(self.info, &path, None, self.evidence, self.duration);
-        let results = with_rollout(&results, &path, &checked);
+        let checked = RolledOut {
+            report: checked,
+            system: &arguments,
+        };
+        let results = checked
+            .tested()
+            .into_results(self.info, &path, self.evidence, self.duration);
         let result = &results.result;
-        let mut text = format!("\n{}\n\n{}", checked.answer(), checked.table());
-        for finding in &result.findings {
-            let _ = write!(text, "\n{}\n{}", finding.heading(), finding.body());
-        }
-        let _ = write!(text, "\n{}", align(&checked.facts()));
+        let mut text = checked.text();
         let runs = self
             .recording
             .subjects
@@ -430,7 +428,7 @@ impl Conclusion<'_> {
             let accept = self.gate.files.to_accept_args().join(" ");
             console.print(&format!(
                 "if you deploy it anyway, accept the findings: {} {accept}\n",
-                report.rerun(None)
+                checked.rerun(None)
             ));
         }
         files.save(

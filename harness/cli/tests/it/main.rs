@@ -18,7 +18,6 @@ mod docs_proxies;
 mod engine_errors;
 mod error_messages;
 mod explain;
-mod exploration_reports;
 mod init;
 mod no_leak;
 mod no_summary_parsing;

@@ -332,7 +332,7 @@ fn json_page_describes_every_field() {
         (
             "summary.json",
             "findings.",
-            "run/src/finding.rs",
+            "report/src/model/finding.rs",
             "FindingReport",
         ),
         ("--list", "", "cli/src/cli/list.rs", "ListedScenario"),

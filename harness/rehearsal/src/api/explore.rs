@@ -8,14 +8,11 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_explore::{ExploreError, Outcomes};
 use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, RunOptions, with_shared};
-use rehearsal_report::{RerunCommand, describe_errors};
+use rehearsal_report::{Explored, RerunCommand, TestCommand, Tested, describe_errors};
 use rehearsal_run::{Exit, Interrupt};
-use rehearsal_verdict::{
-    Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Rerun, Summary,
-};
+use rehearsal_verdict::{Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Summary};
 
 use super::outcome::Verdict;
-use crate::exploration_report::to_results;
 use crate::suite::Suite;
 use crate::test_target::{self, Target};
 
@@ -243,22 +240,21 @@ impl Exploration {
         let selection = options.describe_selection(point.as_deref());
         let (run, _directory) = test_target::new_run(target, &*suite, &selection, is_complete);
         let (explored, mut evidence) = explore(&suite, &run, options, point.clone(), interrupt);
-        let summary = explored.as_ref().map(|explored| {
-            let rerun = Rerun::Test {
+        let report = explored.as_ref().map(|explored| Explored {
+            summary: Summary::new(&explored.plan, &explored.outcomes)
+                .with_denied_warnings(options.denies_warnings),
+            rerun: TestCommand::Test {
                 variable: POINT_VARIABLE,
                 command: test_command.to_owned(),
-            };
-            Summary::new(&explored.plan, &explored.outcomes, rerun)
-                .with_denied_warnings(options.denies_warnings)
+            },
         });
         // Save the results, and build the summary: `text` describes the tests, and `lines` has the
         // notes and problems that follow it.
         let sql = SqlDetail::Short;
         let mut text = String::new();
-        if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
-            text = summary.text(&explored.effort, sql);
-            let saved =
-                rehearsal_explore::save_report(summary, &explored.effort, &run.directory).err();
+        if let Some((report, explored)) = report.as_ref().zip(explored.as_ref()) {
+            text = report.text(&explored.effort, sql);
+            let saved = report.save(&explored.effort, &run.directory).err();
             evidence
                 .extend(saved.map(|error| Evidence::new(Exit::HarnessError, error.to_string())));
         }
@@ -270,13 +266,10 @@ impl Exploration {
         }
         // Write the reports. Their results also decide the exit code.
         let manifest = &suite.manifest().path;
-        let results = to_results(
-            &run,
-            manifest,
-            summary.as_ref(),
-            evidence,
-            started.elapsed(),
-        );
+        let tested = report
+            .as_ref()
+            .map_or_else(Tested::nothing, Explored::tested);
+        let results = tested.into_results(&run, manifest, evidence, started.elapsed());
         let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
         let mut reports = test_target::report_options(target, rerun).into_reports(&run);
         results.replay(&mut reports);
@@ -291,7 +284,7 @@ impl Exploration {
             lines.extend(describe_errors(reports.errors()));
             Exit::HarnessError
         };
-        let findings = summary.map_or_default(Summary::into_findings);
+        let findings = report.map_or_default(|report| report.summary.into_findings());
         let explored = explored.map(|explored| (explored.outcomes, explored.plan.coverage));
         let (tests, coverage) = explored.unwrap_or_default();
         Self {

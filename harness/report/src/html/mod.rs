@@ -9,10 +9,11 @@ use std::sync::Arc;
 use base64::Engine as _;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_run::Exit;
-use rehearsal_run::finding::{Fact, FindingReport, JobReport};
+use rehearsal_verdict::JobReport;
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts};
+use crate::model::finding::{Fact, FindingReport};
 use crate::{Evidence, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 const PAGE: &str = include_str!("page.html");

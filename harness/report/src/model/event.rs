@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_run::Exit;
-use rehearsal_run::finding::{Fact, FindingReport, JobReport};
+use rehearsal_verdict::JobReport;
 
 use super::info::{RunInfo, ScenarioId, ScenarioInfo};
 use super::outcome::{Evidence, ScenarioOutcome};
+use crate::model::finding::{Fact, FindingReport};
 
 /// An event in a run.
 #[derive(Clone, Debug)]

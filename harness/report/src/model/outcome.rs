@@ -103,9 +103,25 @@ impl Evidence {
 
     /// Masks secrets and escapes control characters.
     pub fn sanitize(&mut self) {
-        let rows = self.rows.iter_mut();
-        let cells = rows.flat_map(|row| [&mut row.name, &mut row.expected, &mut row.actual]);
-        let texts = cells.chain([&mut self.message]).chain(&mut self.help);
+        let Self {
+            verdict: _,
+            message,
+            rows,
+            rule: _,
+            finding: _,
+            timed_out: _,
+            help,
+            entries: _,
+            step: _,
+        } = self;
+        let cells = rows.iter_mut().flat_map(
+            |Row {
+                 name,
+                 expected,
+                 actual,
+             }| [name, expected, actual],
+        );
+        let texts = cells.chain([message]).chain(help);
         texts.for_each(sanitize);
     }
 
@@ -310,15 +326,35 @@ impl ScenarioOutcome {
 
     /// Masks secrets and escapes control characters.
     pub fn sanitize(&mut self) {
-        let evidence = self.evidence.iter_mut().chain(&mut self.known);
-        evidence.for_each(Evidence::sanitize);
-        let warnings = self.warnings.iter_mut().map(|warning| &mut warning.message);
-        let steps = self.steps.iter_mut().map(|step| &mut step.text);
-        let totals = self.totals.iter_mut();
-        let totals = totals.flat_map(|total| [&mut total.name, &mut total.value]);
+        let Self {
+            verdict: _,
+            label,
+            ran: _,
+            evidence,
+            known,
+            warnings,
+            steps,
+            totals,
+            history: _,
+            context,
+            excerpt,
+            duration: _,
+        } = self;
+        evidence
+            .iter_mut()
+            .chain(known)
+            .for_each(Evidence::sanitize);
+        let warnings = warnings.iter_mut().map(|warning| &mut warning.message);
+        let steps = steps.iter_mut().map(|step| &mut step.text);
+        let totals = totals
+            .iter_mut()
+            .flat_map(|FinalTotal { name, value }| [name, value]);
         let texts = warnings.chain(steps).chain(totals);
-        let texts = texts.chain(&mut self.label).chain(&mut self.context);
-        texts.chain(&mut self.excerpt).for_each(sanitize);
+        texts
+            .chain(label)
+            .chain(context)
+            .chain(excerpt)
+            .for_each(sanitize);
     }
 
     /// Returns the most specific name for the verdict.

@@ -199,6 +199,7 @@ impl Difference {
     }
 }
 
+/// Each change has its own line, unless the format is `{:#}`.
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (store, noun) = match self.store_kind {
@@ -225,9 +226,10 @@ impl fmt::Display for Difference {
         if !self.record.is_empty() {
             write!(f, " ({})", self.record)?;
         }
+        let separator = if f.alternate() { ", " } else { "\n  " };
         self.changes
             .iter()
-            .try_for_each(|change| write!(f, "\n  {change}"))
+            .try_for_each(|change| write!(f, "{separator}{change}"))
     }
 }
 
@@ -307,7 +309,7 @@ pub(crate) fn looks_like_bookkeeping(address: &str) -> bool {
 }
 
 /// Returns a line for each of `differences`, or for the first few.
-pub(crate) fn describe_all(differences: &[Difference]) -> Vec<String> {
+pub fn describe_all(differences: &[Difference]) -> Vec<String> {
     /// More differences than this would push the advice and the rerun command off the screen.
     const MAX_DIFFERENCES: usize = 6;
     let shown = differences.iter().take(MAX_DIFFERENCES);
@@ -317,7 +319,7 @@ pub(crate) fn describe_all(differences: &[Difference]) -> Vec<String> {
 }
 
 /// Returns the manifest line that accepts `differences`, if all of them look like bookkeeping.
-pub(crate) fn ignore_hint(differences: &[Difference]) -> Option<String> {
+pub fn ignore_hint(differences: &[Difference]) -> Option<String> {
     let is_bookkeeping = |difference: &Difference| {
         !difference.ignore.is_empty()
             && difference
@@ -337,7 +339,7 @@ pub(crate) fn ignore_hint(differences: &[Difference]) -> Option<String> {
 }
 
 /// Returns the advice to ignore these addresses.
-pub(crate) fn ignore_line(entries: BTreeSet<&String>) -> String {
+pub fn ignore_line(entries: BTreeSet<&String>) -> String {
     let quote = |entry: &String| {
         if entry
             .chars()

@@ -99,7 +99,7 @@ pub(crate) struct Window<'a> {
 /// The faults of a test or their classes, without the calls at which they are injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String", bound = "F: FromStr<Err = String>")]
-pub(crate) struct Trigger<F = FaultKind> {
+pub struct Trigger<F = FaultKind> {
     pub(crate) fault: F,
     /// The second fault of a pair.
     pub(crate) then: Option<F>,
@@ -296,7 +296,7 @@ const EVERY: &str = " every time";
 const THEN: &str = " then ";
 
 impl Trigger {
-    pub(crate) fn of(test: &TestCase) -> Self {
+    pub fn of(test: &TestCase) -> Self {
         Self {
             fault: test.fault,
             then: test.then.as_ref().map(|second| second.fault),

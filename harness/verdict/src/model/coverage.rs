@@ -17,7 +17,7 @@ use crate::model::jobs::JobCoverage;
 use crate::model::reuse::Reuse;
 
 /// What is not compared if the processes run in containers.
-pub(crate) const CONTAINER_FILES: &str = "files in containers, outside `${scratch}`";
+pub const CONTAINER_FILES: &str = "files in containers, outside `${scratch}`";
 
 /// What an exploration compared and what it left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +119,7 @@ pub enum Obstacle {
 
 impl Gap {
     /// Returns the fault whose missing tests this gap explains.
-    pub(crate) fn fault(&self) -> Option<FaultKind> {
+    pub fn fault(&self) -> Option<FaultKind> {
         match self {
             Self::NotRepeatable(fault)
             | Self::NotApplicable(fault)
@@ -132,7 +132,7 @@ impl Gap {
     }
 
     /// Returns whether this only says that a fault has no place in the system.
-    pub(crate) fn is_absent_fault(&self) -> bool {
+    pub fn is_absent_fault(&self) -> bool {
         matches!(
             self,
             Self::NotApplicable(_) | Self::NoConflict | Self::LeftOut(_)
@@ -147,7 +147,7 @@ impl Gap {
         )
     }
 
-    pub(crate) fn label(&self) -> &'static str {
+    pub fn label(&self) -> &'static str {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
             Self::Unstable(_) => "unstable",

@@ -7,7 +7,7 @@ use indexmap::IndexSet;
 use rehearsal_core::ids::Incarnation;
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::plural;
-use rehearsal_run::finding::{Diagram, DiagramEvent, EventKind};
+use serde::{Deserialize, Serialize};
 
 use crate::fault::words::Scene;
 use crate::model::fault_kind::FaultKind;
@@ -19,6 +19,35 @@ use crate::report::race::{Race, hold};
 const CONTEXT: usize = 8;
 /// Marked calls are kept too, even far from the fault. A retry loop can make hundreds.
 const MAX_MARKED: usize = 24;
+
+/// A sequence diagram. Its events are in order, and it has no time axis.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Diagram {
+    /// The names of the processes and dependencies, from left to right.
+    pub participants: Vec<String>,
+    pub events: Vec<DiagramEvent>,
+}
+
+/// One row of a [`Diagram`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiagramEvent {
+    pub kind: EventKind,
+    /// An index into the participants.
+    pub from: usize,
+    /// The same as `from`, unless the event is a call.
+    pub to: usize,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EventKind {
+    Call,
+    /// A call that does the damage, or that the fault keeps from happening.
+    MarkedCall,
+    Fault,
+    Note,
+}
 
 /// A row whose participants are not numbered yet.
 struct Row {

@@ -15,7 +15,7 @@ use rehearsal_core::normalized::{Signature, Verb};
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 use rehearsal_manifest::sample::action_of;
-use rehearsal_run::finding::Severity;
+use serde::{Deserialize, Serialize};
 
 use crate::compare::{Difference, DifferenceKind, Extra, looks_like_bookkeeping};
 use crate::judge::damage::{DamageKey, Damaged, Trigger, Window, damage, windows};
@@ -58,6 +58,17 @@ pub struct Finding {
     pub(crate) explanation: Explanation,
 }
 
+/// Whether a finding fails a run by default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// Somebody should change something.
+    #[default]
+    Error,
+    /// A test has shown that the damage is harmless, or that the application cannot prevent it.
+    Warning,
+}
+
 /// One kind of damage in one test.
 #[derive(Clone, Debug)]
 pub(crate) struct Piece {
@@ -72,23 +83,23 @@ pub(crate) struct Piece {
 
 /// The sentences of a finding.
 #[derive(Clone, Debug)]
-pub(crate) struct Explanation {
+pub struct Explanation {
     /// The fault of the example, with the calls of its window.
-    pub(crate) when: String,
+    pub when: String,
     /// The place of that fault in the source code, if it is known.
-    pub(crate) place: Option<Place>,
+    pub place: Option<Place>,
     /// The shape, with the names of the calls.
-    pub(crate) cause: Option<String>,
+    pub cause: Option<String>,
     /// In a race: the conflicting calls of the held actor, and those of the others.
-    pub(crate) conflicts: Option<[String; 2]>,
+    pub conflicts: Option<[String; 2]>,
     /// What a second run of the job has shown.
-    pub(crate) retry: Option<String>,
+    pub retry: Option<String>,
     /// The usual fix for the shape.
-    pub(crate) fix: Option<String>,
+    pub fix: Option<String>,
     /// The Kafka topic, partition and group.
-    pub(crate) partition: Option<String>,
+    pub partition: Option<String>,
     /// The table to which the damage is confined, if many actions only append to it.
-    pub(crate) log: Option<String>,
+    pub log: Option<String>,
 }
 
 /// How much a kind of damage matters to a reader. A finding leads with the lowest rank.

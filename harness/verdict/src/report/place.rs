@@ -1,14 +1,23 @@
 //! Says where in the source code the fault of a finding falls.
 
-use rehearsal_run::finding::{Fact, Location};
+use serde::{Deserialize, Serialize};
 
 use crate::judge::damage::Window;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{Flow, FlowCall, Source};
 
+/// A line of the application's source code.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Location {
+    /// The path, relative to the directory in which `rehearse` ran if the file is in it.
+    pub file: String,
+    /// The line, counted from 1.
+    pub line: u32,
+}
+
 /// The code around a fault.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub struct Place {
     summary: String,
     sources: Vec<Source>,
 }
@@ -56,7 +65,7 @@ impl Place {
     }
 
     /// Returns each line of code, or else says which library makes the calls.
-    pub(crate) fn fact(&self) -> Fact {
+    pub fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for source in &self.sources {
             if let Source::Line {
@@ -79,11 +88,11 @@ impl Place {
         if lines.len() < self.sources.len() {
             lines.insert(0, self.summary.clone());
         }
-        Fact::new("where", lines.join("\n"))
+        lines
     }
 
     /// Returns the lines that are in the repository.
-    pub(crate) fn locations(&self) -> Vec<Location> {
+    pub fn locations(&self) -> Vec<Location> {
         let locations = self.sources.iter().filter_map(|source| match source {
             Source::Line {
                 file,
@@ -137,7 +146,7 @@ mod tests {
         assert_eq!(summary([celery(), celery()]).unwrap(), "inside Celery");
         assert_eq!(summary([None, None]), None);
         let place = Place::between([None, line(7)]).unwrap();
-        assert_eq!(place.fact().text, "shop/views.py:7 in create: order.save()");
+        assert_eq!(place.lines(), ["shop/views.py:7 in create: order.save()"]);
         assert_eq!(place.locations().len(), 1);
     }
 }

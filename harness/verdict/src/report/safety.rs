@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use rehearsal_run::finding::{JobReport, Safety};
+use serde::{Deserialize, Serialize};
 
 use crate::model::coverage::Gap;
 use crate::model::fault_kind::FaultClass;
@@ -10,6 +10,39 @@ use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
 use crate::model::point::TestCase;
 use crate::plan::TestPlan;
+
+/// How one job fares under one class of faults. One error is enough for `Unsafe`, but `Safe` and `Warning`
+/// need all tests of the class.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Safety {
+    /// No test has failed, but not all have a verdict.
+    #[default]
+    Untested,
+    Safe,
+    /// The tests have only warnings.
+    Warning,
+    Unsafe,
+}
+
+/// The results of one job type or route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobReport {
+    pub name: String,
+    pub crashes: Safety,
+    pub errors: Safety,
+    pub repeats: Safety,
+    pub races: Safety,
+    pub hangs: Safety,
+    /// The names of the fields above that are `Untested` although some of their tests have a verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partly_tested: Vec<String>,
+    /// Indexes into the findings of the run.
+    pub findings: Vec<usize>,
+    /// The reason why the job never ran, if it did not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub never_ran: Option<String>,
+}
 
 /// The tests of one job with one class of faults.
 #[derive(Clone, Copy, Default)]

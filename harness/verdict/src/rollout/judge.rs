@@ -63,7 +63,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    pub(super) fn direction(&self) -> Direction {
+    pub fn direction(&self) -> Direction {
         self.run.script.direction()
     }
 

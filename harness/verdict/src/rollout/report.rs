@@ -1,4 +1,4 @@
-//! Turns the outcomes of a rollout into a deploy plan, a table and one finding for each cause.
+//! Turns the outcomes of a rollout into a deploy plan and one finding for each cause.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -8,9 +8,8 @@ use rehearsal_core::duration::describe;
 use rehearsal_core::format;
 use rehearsal_core::text::short_list;
 use rehearsal_manifest::Version;
+use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile, scalar};
-use rehearsal_run::finding::{Diagram, Fact, FindingReport, Severity};
-use rehearsal_run::{Exit, command_line};
 use serde::Deserialize;
 
 use super::judge::{Doubt, Judged, Outcome};
@@ -19,18 +18,13 @@ use super::recording::Request;
 use super::run::{Cut, Direction, Order, Script};
 use crate::compare::DeviationKind;
 use crate::compare::with_current_masks;
+use crate::report::finding::Severity;
+use crate::report::gate::Status;
+use crate::report::reported::{Basis, ReportedFinding, RolloutBasis, SharedProblems};
+use crate::report::shape::Owner;
 
 /// A finding shows this many problems of each run.
 const MAX_PROBLEMS: usize = 3;
-/// The columns of the table, in the order in which a deploy meets them.
-const COLUMNS: [Direction; 6] = [
-    Direction::Upgrade,
-    Direction::OldMessage,
-    Direction::NewMessage,
-    Direction::NewSchema,
-    Direction::OldSchema,
-    Direction::Rollback,
-];
 
 /// The version of the accepted file's format.
 const VERSION: u32 = 1;
@@ -96,9 +90,9 @@ pub struct Gate<'a> {
     pub denies_warnings: bool,
 }
 
-/// The result of one run in a word. The worst one counts for a cell of the table.
+/// The result of one run in a word. A later variant is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Mark {
+pub enum Mark {
     Passed,
     Warning,
     Inconclusive,
@@ -118,16 +112,6 @@ impl Mark {
             None => Self::Failed,
         }
     }
-
-    fn label(self) -> &'static str {
-        match self {
-            Self::Passed => "ok",
-            Self::Warning => "warning",
-            Self::Inconclusive => "unknown",
-            Self::Error => "error",
-            Self::Failed => "FAILS",
-        }
-    }
 }
 
 /// One run with the kind of its message.
@@ -139,12 +123,22 @@ struct Test<'a> {
 
 /// One run as a report shows it.
 pub struct TestedRun<'a> {
-    /// The kind of message, with its jobs.
-    pub job: String,
+    pub job: &'a Judged,
     pub outcome: &'a Outcome,
-    /// One word, such as `ok`.
-    pub result: &'static str,
-    pub rerun: String,
+    pub mark: Mark,
+}
+
+/// What the answer of a rollout rests on, and what it does not cover.
+pub struct Coverage<'a> {
+    /// The orders in which the release is shown to be safe.
+    pub safe: Vec<Order>,
+    pub migrates: bool,
+    /// For how long both versions have run side by side.
+    pub overlap: String,
+    /// The kinds of message that use nothing which differs between the versions.
+    pub unchanged: Vec<&'a String>,
+    /// What was not checked, and for which kinds of message.
+    pub gaps: IndexMap<&'a String, Vec<&'a String>>,
 }
 
 /// The results of a rollout, or of all its shards.
@@ -159,8 +153,6 @@ pub struct Report<'a> {
     /// Whether the run was interrupted, or a shard is missing.
     pub is_partial: bool,
     pub gate: Gate<'a>,
-    /// The arguments that select the manifest and the driver.
-    pub system: &'a [String],
 }
 
 impl<'a> Report<'a> {
@@ -265,40 +257,8 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Returns a row for each kind of message, with its worst result in each direction.
-    pub fn table(&self) -> String {
-        let is_used =
-            |column: &Direction| self.tests().any(|test| test.outcome.direction() == *column);
-        let columns: Vec<Direction> = COLUMNS.into_iter().filter(is_used).collect();
-        let head =
-            std::iter::once("job".to_owned()).chain(columns.iter().map(Direction::to_string));
-        let mut table = comfy_table::Table::new();
-        table
-            .load_style(comfy_table::presets::NOTHING)
-            .add_row(head);
-        for job in self.jobs.iter().filter(|job| !job.outcomes.is_empty()) {
-            let cells = columns.iter().map(|column| {
-                let outcomes = job.outcomes.iter().filter(|one| one.direction() == *column);
-                outcomes
-                    .map(Mark::of)
-                    .max()
-                    .map_or("-", Mark::label)
-                    .to_owned()
-            });
-            table.add_row(std::iter::once(self.label(job)).chain(cells));
-        }
-        table
-            .column_iter_mut()
-            .for_each(|column| _ = column.set_padding((0, 2)));
-        if columns.is_empty() {
-            String::new()
-        } else {
-            table.trim_fmt() + "\n"
-        }
-    }
-
     /// Names a kind of message by its jobs. The only kind of a manifest often has no name of its own.
-    fn label(&self, job: &Judged) -> String {
+    pub fn name(&self, job: &Judged) -> String {
         let jobs = short_list(&job.jobs);
         if jobs.is_empty() || job.kind.split('#').next() == Some(&jobs) {
             job.kind.clone()
@@ -309,61 +269,37 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Returns what the answer rests on, and what it does not cover.
-    pub fn facts(&self) -> Vec<Fact> {
-        let mut facts = Vec::new();
-        let safe: Vec<&str> = self.safe_orders().map(Order::name).collect();
-        if !safe.is_empty() && self.obstacle().is_none() {
-            facts.push(Fact::new(
-                "safe",
-                format!("with --deploy {}", safe.join(", ")),
-            ));
-        }
-        let migration = if self.migrates {
-            "with a migration"
-        } else {
-            "without a migration"
-        };
-        let overlap = self.overlap();
-        facts.push(Fact::new(
-            "tested",
-            format!("{migration}, and with an overlap of {overlap}"),
-        ));
-        let unchanged = self.jobs.iter().filter(|job| job.is_unchanged);
-        let unchanged = short_list(unchanged.map(|job| &job.kind));
-        if !unchanged.is_empty() {
-            facts.push(Fact::new(
-                "skipped",
-                format!(
-                    "{unchanged}: it uses nothing that differs, and a control run of each version agrees"
-                ),
-            ));
-        }
+    pub fn coverage(&self) -> Coverage<'a> {
         let mut gaps: IndexMap<&String, Vec<&String>> = IndexMap::new();
         for job in self.jobs {
-            job.gaps
-                .iter()
-                .for_each(|gap| gaps.entry(gap).or_default().push(&job.kind));
+            for gap in &job.gaps {
+                gaps.entry(gap).or_default().push(&job.kind);
+            }
         }
-        let gaps = gaps
-            .into_iter()
-            .map(|(gap, kinds)| format!("{}: {gap}", short_list(kinds)));
-        facts.extend(gaps.map(|gap| Fact::new("unchecked", gap)));
-        facts
+        let unchanged = self.jobs.iter().filter(|job| job.is_unchanged);
+        Coverage {
+            safe: self
+                .safe_orders()
+                .filter(|_| self.obstacle().is_none())
+                .collect(),
+            migrates: self.migrates,
+            overlap: self.overlap(),
+            unchanged: unchanged.map(|job| &job.kind).collect(),
+            gaps,
+        }
     }
 
     /// Returns all runs. A finding refers to them by their position.
-    pub fn runs(&self) -> impl Iterator<Item = TestedRun<'a>> {
+    pub fn runs(&self) -> impl Iterator<Item = TestedRun<'a>> + use<'a> {
         self.tests().map(|Test { job, outcome }| TestedRun {
-            job: self.label(job),
+            job,
             outcome,
-            result: Mark::of(outcome).label(),
-            rerun: self.rerun(Some(&job.kind)),
+            mark: Mark::of(outcome),
         })
     }
 
     /// Returns one finding for each cause. Those that fail the run come first.
-    pub fn findings(&self) -> Vec<FindingReport> {
+    pub fn findings(&self) -> Vec<ReportedFinding<'static>> {
         let mut causes: IndexMap<_, Vec<(usize, Test<'_>)>> = IndexMap::new();
         for (index, test) in self.tests().enumerate() {
             let Some(problem) = test.outcome.problems.first() else {
@@ -401,10 +337,10 @@ impl<'a> Report<'a> {
         findings
     }
 
-    fn finding(&self, mark: Mark, mut tests: Vec<(usize, Test<'_>)>) -> FindingReport {
+    fn finding(&self, mark: Mark, mut tests: Vec<(usize, Test<'_>)>) -> ReportedFinding<'static> {
         tests.sort_by_key(|(_, test)| (!self.counts(test.outcome), test.outcome.direction()));
         let (indexes, tests): (Vec<usize>, Vec<Test<'_>>) = tests.into_iter().unzip();
-        let Test { job, outcome } = tests[0];
+        let outcome = tests[0].outcome;
         let counts = self.counts(outcome);
         let mut verdict = match mark {
             _ if !counts => Exit::Passed,
@@ -419,7 +355,7 @@ impl<'a> Report<'a> {
             let is_known = counted
                 .flat_map(|test| entries(*test))
                 .all(|entry| accepted.has(&entry));
-            status = Some(if is_known { "known" } else { "new" }.to_owned());
+            status = Some(if is_known { Status::Known } else { Status::New });
             verdict = if is_known { Exit::Passed } else { verdict };
         }
         let name = |test: &Test<'_>| {
@@ -438,7 +374,7 @@ impl<'a> Report<'a> {
         let addresses = tests.iter().flat_map(|test| &test.outcome.problems);
         let addresses = addresses.map(|problem| problem.address.clone());
         let addresses: IndexSet<String> = addresses.filter(|address| !address.is_empty()).collect();
-        FindingReport {
+        ReportedFinding {
             title: title(&name(&tests[0]), outcome),
             severity: if mark == Mark::Warning || !counts {
                 Severity::Warning
@@ -448,68 +384,40 @@ impl<'a> Report<'a> {
             verdict,
             status,
             shape: None,
-            owner: "application".to_owned(),
-            details: self.details(&tests, &jobs),
+            owner: Owner::Application,
             jobs: jobs.into_iter().collect(),
             state: addresses.into_iter().collect(),
-            locations: Vec::new(),
             tests: indexes,
-            rerun: self.rerun(Some(&job.kind)),
-            with_fault: Diagram::default(),
-            without_fault: Diagram::default(),
+            basis: Basis::Rollout(Box::new(self.basis(&tests))),
         }
     }
 
-    fn details(&self, tests: &[Test<'_>], jobs: &IndexSet<String>) -> Vec<Fact> {
+    fn basis(&self, tests: &[Test<'_>]) -> RolloutBasis {
         let Test { job, outcome } = tests[0];
-        let mut facts = Vec::new();
-        if jobs.len() > 1 {
-            facts.push(Fact::new("jobs", short_list(jobs)));
-        }
-        if let Some(exception) = &outcome.exception {
-            let text = format!(
-                "the {} `{}` prints {}",
-                exception.version, exception.process, exception.error
-            );
-            facts.push(Fact::new("error", text));
-        }
-        // Runs with the same problems share their lines.
-        let mut damage: IndexMap<String, IndexSet<String>> = IndexMap::new();
+        let mut runs: IndexMap<Vec<String>, IndexSet<String>> = IndexMap::new();
         for test in tests.iter().filter(|test| test.job.kind == job.kind) {
             let problems = test.outcome.problems.iter().take(MAX_PROBLEMS);
-            let lines = problems.flat_map(|problem| problem.text.lines());
-            let lines: String = lines.flat_map(|line| ["\n  ", line]).collect();
-            damage
-                .entry(lines)
+            let problems = problems.map(|problem| problem.text.clone()).collect();
+            runs.entry(problems)
                 .or_default()
                 .insert(test.outcome.run.to_string());
         }
-        for (lines, runs) in damage {
-            facts.push(Fact::new(
-                "in",
-                format!("{}:{lines}", Vec::from_iter(runs).join("; ")),
-            ));
+        let problems = runs.into_iter().map(|(problems, runs)| SharedProblems {
+            runs: runs.into_iter().collect(),
+            problems,
+        });
+        let exception = outcome.exception.clone();
+        let keys = outcome.keys.iter().filter(|_| outcome.keys.len() > 1);
+        let history = outcome.history.as_ref();
+        RolloutBasis {
+            exception: exception
+                .map(|exception| (exception.version, exception.process, exception.error)),
+            problems: problems.collect(),
+            changed_keys: keys.cloned().collect(),
+            remark: self.remark(job, outcome),
+            fix: advice(outcome),
+            directory: history.and_then(|history| Some(history.parent()?.to_owned())),
         }
-        if outcome.keys.len() > 1 {
-            facts.push(Fact::new(
-                "keys",
-                format!(
-                    "`{}`",
-                    Vec::from_iter(outcome.keys.clone()).join("`, then `")
-                ),
-            ));
-        }
-        facts.extend(
-            self.remark(job, outcome)
-                .map(|text| Fact::new("note", text)),
-        );
-        facts.extend(advice(outcome).map(|text| Fact::new("fix", text)));
-        let history = outcome
-            .history
-            .as_ref()
-            .and_then(|history| history.parent());
-        facts.extend(history.map(|directory| Fact::new("files", directory.display().to_string())));
-        facts
     }
 
     fn remark(&self, job: &Judged, outcome: &Outcome) -> Option<String> {
@@ -534,44 +442,24 @@ impl<'a> Report<'a> {
         })
     }
 
-    fn packages_finding(&self) -> Option<FindingReport> {
+    fn packages_finding(&self) -> Option<ReportedFinding<'static>> {
         let files = short_list(self.unbuilt);
         let fix = "add a `build` to the manifest that installs the packages into the project, so that each version gets its own";
-        (!files.is_empty()).then(|| FindingReport {
+        (!files.is_empty()).then(|| ReportedFinding {
             title: format!("the old version has run with the packages of the new one, although {files} has changed"),
             severity: Severity::Warning,
             verdict: if self.gate.denies_warnings { Exit::Failed } else { Exit::Passed },
             status: None,
             shape: None,
-            owner: "application".to_owned(),
+            owner: Owner::Application,
             jobs: Vec::new(),
             state: Vec::new(),
-            details: vec![Fact::new("fix", fix)],
-            locations: Vec::new(),
             tests: Vec::new(),
-            rerun: self.rerun(None),
-            with_fault: Diagram::default(),
-            without_fault: Diagram::default(),
+            basis: Basis::Rollout(Box::new(RolloutBasis {
+                fix: Some(fix.to_owned()),
+                ..RolloutBasis::default()
+            })),
         })
-    }
-
-    /// Returns the command that tests one `kind` of message again, or else all.
-    pub fn rerun(&self, kind: Option<&String>) -> String {
-        let request = self.request;
-        let mut arguments = request.from.clone();
-        arguments.extend(
-            kind.filter(|_| self.jobs.len() > 1)
-                .map(|kind| format!("--job={kind}")),
-        );
-        if request.order != Order::Rolling {
-            arguments.push(format!("--deploy={}", request.order.name()));
-        }
-        arguments.extend(request.needs_rollback.then(|| "--rollback".to_owned()));
-        if request.overlap != Request::DEFAULT_OVERLAP {
-            arguments.push(format!("--overlap={}s", request.overlap.as_secs()));
-        }
-        arguments.extend_from_slice(self.system);
-        command_line("rollout", &arguments)
     }
 
     /// Replaces the entries of the tested jobs in `file` with their current problems.

@@ -141,7 +141,6 @@ impl Rollout {
             migrates: self.recording.migrates,
             is_partial: false,
             gate: Gate::default(),
-            system: &[],
         }
     }
 
@@ -385,7 +384,12 @@ fn an_action_that_changes_nothing_has_no_cell_that_is_ok() {
             .answer()
             .starts_with("no answer: an action changes nothing")
     );
-    assert!(rollout.report().runs().all(|run| run.result == "unknown"));
+    assert!(
+        rollout
+            .report()
+            .runs()
+            .all(|run| run.mark == Mark::Inconclusive)
+    );
 }
 
 #[test]
@@ -490,11 +494,14 @@ fn the_keys_of_a_job_that_failed_on_its_idempotency_key_are_no_duplicate() {
 #[test]
 fn an_old_worker_that_misses_a_column_gets_the_advice_for_schemas() {
     let error = raises(Old, "UndefinedColumn: column \"email\" does not exist");
-    let body = action(true, &[(Script::NewMessage, error)])
+    let findings = action(true, &[(Script::NewMessage, error)])
         .report()
-        .findings()[0]
-        .body();
-    assert!(body.contains("works with both schemas"), "{body}");
+        .findings();
+    let crate::Basis::Rollout(basis) = &findings[0].basis else {
+        panic!("the finding is not one of a rollout");
+    };
+    let fix = basis.fix.as_ref().unwrap();
+    assert!(fix.contains("works with both schemas"), "{fix}");
 }
 
 #[test]

@@ -10,6 +10,7 @@
     reason = "this test reads the files that the crate itself must not"
 )]
 
+mod formats;
 mod rollout;
 mod score;
 
@@ -22,10 +23,11 @@ use std::{env, fs, io, panic, thread};
 use flate2::read::GzDecoder;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
+use rehearsal_report::{Explored, Section, TestCommand};
 use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile as _, parse};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
-use rehearsal_verdict::{Analysis, FaultKind, Recording, Rerun, Section, Summary, analyze, damage};
+use rehearsal_verdict::{Analysis, Basis, FaultKind, Recording, Summary, Trigger, analyze, damage};
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cases");
 /// Every clone gets each version of each recording.
@@ -100,21 +102,34 @@ fn report(
 ) -> String {
     let Analysis { plan, outcomes, .. } = analysis;
     let run = GatedRun::new(plan, outcomes, &recording.request);
-    let summary = Summary::new(plan, outcomes, Rerun::Command(Vec::new()))
-        .with_shard(recording.request.shard);
-    assert_nothing_is_hidden(&summary);
+    let report = Explored {
+        summary: Summary::new(plan, outcomes).with_shard(recording.request.shard),
+        rerun: TestCommand::Command(Vec::new()),
+    };
+    assert_nothing_is_hidden(&report);
     let mut text = String::new();
-    for Section { heading, body, .. } in summary.sections(SqlDetail::Short) {
+    for Section { heading, body, .. } in report.sections(SqlDetail::Short) {
         let _ = write!(text, "{heading}\n{body}");
     }
     // The terminal has no room for the tests of a finding, but a change of their grouping must show.
-    for finding in summary.findings() {
-        let tests = finding.details.iter().find(|fact| fact.label == "tests");
-        let _ = writeln!(text, "tests of {}: {}", finding.title, tests.unwrap().text);
+    for finding in report.summary.findings() {
+        let mut faults = indexmap::IndexMap::<String, usize>::new();
+        for index in finding.tests {
+            *faults
+                .entry(Trigger::of(&outcomes[index].test).to_string())
+                .or_default() += 1;
+        }
+        let faults = Vec::from_iter(
+            faults
+                .iter()
+                .map(|(fault, count)| format!("{count} with {fault}")),
+        );
+        let _ = writeln!(text, "tests of {}: {}", finding.title, faults.join(", "));
     }
-    text += &summary.tables(SqlDetail::Short);
-    let overview = summary.overview(0, Duration::ZERO, SqlDetail::Full);
+    text += &report.tables(SqlDetail::Short);
+    let overview = report.overview(0, Duration::ZERO, SqlDetail::Full);
     text += &SqlDetail::Short.format_text(&overview);
+    let summary = report.summary;
     let _ = writeln!(text, "verdict: {}", summary.exit());
     if let Some(accepted) = accepted {
         let summary = summary.with_gate(Some(accepted.check(&run)));
@@ -123,7 +138,7 @@ fn report(
             let _ = writeln!(
                 text,
                 "{}: {}",
-                finding.status.unwrap_or_default(),
+                finding.status.map_or_default(|status| status.to_string()),
                 finding.title
             );
         }
@@ -147,9 +162,10 @@ fn report(
 
 /// Checks that the full text of some finding names each failed test with each of its kinds of damage, and
 /// that the short text keeps its limits.
-fn assert_nothing_is_hidden(summary: &Summary<'_>) {
+fn assert_nothing_is_hidden(report: &Explored<'_>) {
+    let summary = &report.summary;
     let findings = summary.findings();
-    let sections = summary.sections(SqlDetail::Full);
+    let sections = report.sections(SqlDetail::Full);
     for (index, outcome) in summary.outcomes.iter().enumerate() {
         for key in damage(outcome).keys() {
             // The differences of a test restate its reasons.
@@ -167,7 +183,7 @@ fn assert_nothing_is_hidden(summary: &Summary<'_>) {
             assert!(is_shown, "no finding shows {key} for {test}");
         }
     }
-    for (finding, section) in findings.iter().zip(summary.sections(SqlDetail::Short)) {
+    for (finding, section) in findings.iter().zip(report.sections(SqlDetail::Short)) {
         let limit = if finding.verdict == Exit::Passed {
             0
         } else {
@@ -185,7 +201,8 @@ fn assert_nothing_is_hidden(summary: &Summary<'_>) {
         );
         let is_race = |test: &usize| summary.outcomes[*test].test.fault == FaultKind::Race;
         let is_crash = |test: &usize| summary.outcomes[*test].test.fault.kills();
-        let is_log = finding.details.iter().any(|fact| fact.label == "hint");
+        let is_log =
+            matches!(&finding.basis, Basis::Faults(basis) if basis.explanation.log.is_some());
         assert!(
             is_log || !finding.tests.iter().any(is_race) || !finding.tests.iter().any(is_crash),
             "a race has joined a crash in: {}",

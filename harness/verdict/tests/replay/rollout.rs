@@ -4,12 +4,13 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use rehearsal_core::redact::printable;
+use rehearsal_report::RolledOut;
 use rehearsal_verdict::rollout::{Gate, Recording, Report, judge};
 
 use super::{decompress, name_of};
 
-/// Returns the deploy plan, the table and the findings.
-pub(super) fn replay(path: &Path) -> String {
+/// Judges the recording at `path`, and passes the results to `print`.
+pub(super) fn with_results<T>(path: &Path, print: impl FnOnce(RolledOut<'_>) -> T) -> T {
     let recording = Recording::from_json(&decompress(path))
         .unwrap_or_else(|error| panic!("{} is stale: {error}", path.display()));
     let manifests = recording.manifests.each_ref();
@@ -32,12 +33,23 @@ pub(super) fn replay(path: &Path) -> String {
         migrates: recording.migrates,
         is_partial: false,
         gate: Gate::default(),
-        system: &[],
     };
+    print(RolledOut {
+        report,
+        system: &[],
+    })
+}
+
+/// Returns the deploy plan, the table and the findings.
+pub(super) fn replay(path: &Path) -> String {
+    with_results(path, |report| describe(path, report))
+}
+
+fn describe(path: &Path, report: RolledOut<'_>) -> String {
     let mut text = format!(
         "==== {}\n{}\n{}",
         name_of(path),
-        report.answer(),
+        report.report.answer(),
         report.table()
     );
     for finding in report.findings() {

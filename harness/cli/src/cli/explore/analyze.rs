@@ -10,10 +10,10 @@ use rehearsal_core::text::plural;
 use rehearsal_explore::read_recording;
 use rehearsal_gherkin::{Evidence, RunInfo};
 use rehearsal_manifest::Manifest;
-use rehearsal_report::RecordedResults;
+use rehearsal_report::{RecordedResults, TestCommand};
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::GatedRun;
-use rehearsal_verdict::{Effort, Missing, Recording, Rerun};
+use rehearsal_verdict::{Effort, Missing, Recording};
 
 use super::scope::ScopeArguments;
 use super::{Conclusion, accept_command, print_findings, summarize, to_gate_error};
@@ -67,15 +67,20 @@ pub(in crate::cli) fn analyze(
         gate.deny.to_args(),
         arguments.to_args(),
     ];
-    let summary = summarize(&files, &run, Rerun::Command(rerun.concat())).with_shard(request.shard);
+    let report = summarize(
+        &files,
+        &run,
+        request.shard,
+        TestCommand::Command(rerun.concat()),
+    );
     if !analysis.plan.tests.is_empty() {
-        print_findings(&summary, sql, console);
+        print_findings(&report, sql, console);
         let effort = Effort {
             tested: analysis.outcomes.len(),
             duration: started.elapsed(),
             ..Effort::default()
         };
-        console.print(&summary.ending(&effort, sql));
+        console.print(&report.ending(&effort, sql));
     }
     let missing = describe_missing(&analysis.missing);
     if let Some(text) = &missing {
@@ -91,7 +96,7 @@ pub(in crate::cli) fn analyze(
         ),
     };
     let conclusion = Conclusion {
-        summary,
+        report,
         run,
         accept_command,
         evidence: Vec::from_iter(missing.map(|text| Evidence::new(Exit::Inconclusive, text))),

@@ -10,11 +10,12 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_explore::{Inspection, Progress, Suspicion};
 use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_report::TestCommand;
 use rehearsal_report::terminal::StatusBar;
 use rehearsal_run::Exit;
 use rehearsal_verdict::gate::AcceptedFindings;
 use rehearsal_verdict::model::reuse::Reuse;
-use rehearsal_verdict::{DamageKey, Outcome, Rerun, TestPlan, findings};
+use rehearsal_verdict::{DamageKey, Outcome, TestPlan, findings};
 
 use crate::cli::Console;
 
@@ -26,7 +27,7 @@ const LOG_INTERVAL: usize = 25;
 pub(super) struct ProgressPrinter<'a> {
     manifest: &'a Manifest,
     sql: SqlDetail,
-    rerun: &'a Rerun,
+    rerun: &'a TestCommand,
     accepted: Option<&'a AcceptedFindings>,
     /// The live line, if the output is a terminal.
     bar: Option<StatusBar>,
@@ -42,7 +43,7 @@ impl<'a> ProgressPrinter<'a> {
     pub(super) fn new(
         manifest: &'a Manifest,
         sql: SqlDetail,
-        rerun: &'a Rerun,
+        rerun: &'a TestCommand,
         accepted: Option<&'a AcceptedFindings>,
     ) -> Self {
         Self {
@@ -163,7 +164,7 @@ impl<'a> ProgressPrinter<'a> {
         let Some(difference) = new.filter(|_| self.accepted.is_none()) else {
             return String::new();
         };
-        let mut difference = difference.to_string().replace("\n ", ",");
+        let mut difference = format!("{difference:#}");
         if let Some((end, _)) = difference.char_indices().nth(MAX_SUSPICION_LEN) {
             difference.replace_range(end.., "…");
         }

@@ -1,21 +1,19 @@
 //! Pins the JSON, JUnit, SARIF and Markdown reports of some recordings in `harness/cases`.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
-use flate2::read::GzDecoder;
-use rehearsal::internal::{to_results, with_rollout};
 use rehearsal_core::ids::RunId;
-use rehearsal_gherkin::RunInfo;
-use rehearsal_report::{Destination, RecordedResults, ReportKind, Reports, RerunCommand, add};
+use rehearsal_report::{
+    Destination, Explored, ReportKind, Reports, RerunCommand, RunInfo, TestCommand, Tested, add,
+};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
-use rehearsal_verdict::{Recording, Rerun, Summary, analyze, rollout};
+use rehearsal_verdict::{Summary, analyze};
 
-const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cases");
-const MANIFEST: &str = "rehearsal.yaml";
+use super::{CASES, read, rollout};
 
 /// Each has a recording, and perhaps an earlier one whose findings are accepted.
 const PINNED: [(&str, &str, Option<&str>); 22] = [
@@ -43,9 +41,8 @@ const PINNED: [(&str, &str, Option<&str>); 22] = [
     ("second-credit", "main.01", Some("main.01")),
 ];
 
-fn read(case: &str, name: &str) -> String {
-    let file = fs::File::open(format!("{CASES}/{case}/recordings/{name}.json.gz")).unwrap();
-    io::read_to_string(GzDecoder::new(file)).unwrap()
+fn path(case: &str, name: &str) -> PathBuf {
+    format!("{CASES}/{case}/recordings/{name}.json.gz").into()
 }
 
 fn run_info() -> RunInfo {
@@ -62,9 +59,9 @@ fn run_info() -> RunInfo {
     }
 }
 
-fn exploration(case: &str, name: &str, first: Option<&str>) -> RecordedResults {
+fn exploration(case: &str, name: &str, first: Option<&str>) -> Tested {
     let judge = |name| {
-        let recording = Recording::from_json(&read(case, name)).unwrap();
+        let recording = read(&path(case, name));
         let manifest = Arc::new(recording.manifest.restore().unwrap());
         (analyze(&manifest, &recording).unwrap(), recording.request)
     };
@@ -75,40 +72,16 @@ fn exploration(case: &str, name: &str, first: Option<&str>) -> RecordedResults {
     });
     let (analysis, request) = judge(name);
     let run = GatedRun::new(&analysis.plan, &analysis.outcomes, &request);
-    let summary = Summary::new(run.plan, run.outcomes, Rerun::Command(Vec::new()))
+    let summary = Summary::new(run.plan, run.outcomes)
         .with_shard(request.shard)
         .with_gate(accepted.map(|accepted| accepted.check(&run)));
-    let manifest = Path::new(MANIFEST);
-    to_results(
-        &run_info(),
-        manifest,
-        Some(&summary),
-        Vec::new(),
-        Duration::ZERO,
-    )
+    let rerun = TestCommand::Command(Vec::new());
+    Explored { summary, rerun }.tested()
 }
 
-fn rollout(case: &str, name: &str) -> RecordedResults {
-    let recording = rollout::Recording::from_json(&read(case, name)).unwrap();
-    let manifests = recording.manifests.each_ref();
-    let [old, new] = manifests.map(|saved| saved.restore().unwrap());
-    let subjects = recording.subjects.iter();
-    let jobs = subjects.map(|subject| rollout::judge([&old, &new], &recording, subject).unwrap());
-    let report = rollout::Report {
-        request: &recording.request,
-        jobs: &jobs.collect::<Vec<_>>(),
-        unbuilt: &recording.unbuilt,
-        migrates: recording.migrates,
-        is_partial: false,
-        gate: rollout::Gate::default(),
-        system: &[],
-    };
-    let manifest = Path::new(MANIFEST);
-    let empty = to_results(&run_info(), manifest, None, Vec::new(), Duration::ZERO);
-    with_rollout(&empty, manifest, &report)
-}
-
-fn render(results: &RecordedResults) -> String {
+fn render(tested: Tested) -> String {
+    let manifest = Path::new("rehearsal.yaml");
+    let results = tested.into_results(&run_info(), manifest, Vec::new(), Duration::ZERO);
     let directory = tempfile::tempdir().unwrap();
     let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
     let mut text = String::new();
@@ -131,7 +104,7 @@ fn render(results: &RecordedResults) -> String {
 fn each_format_keeps_its_content() {
     for (case, name, first) in PINNED {
         let results = if name.ends_with("rollout") {
-            rollout(case, name)
+            rollout::with_results(&path(case, name), |report| report.tested())
         } else {
             exploration(case, name, first)
         };
@@ -139,6 +112,6 @@ fn each_format_keeps_its_content() {
         settings.set_snapshot_path(Path::new(CASES).join(case));
         settings.set_prepend_module_to_snapshot(false);
         settings.set_omit_expression(true);
-        settings.bind(|| insta::assert_snapshot!("formats", render(&results)));
+        settings.bind(|| insta::assert_snapshot!("formats", render(results)));
     }
 }
