@@ -39,10 +39,10 @@ pub(crate) struct FaultPhase<'a> {
     pub(crate) sleeps_when_idle: bool,
     /// See [`rehearsal_verdict::model::routine::Routine::poll_interval`].
     pub(crate) poll_interval: Duration,
-    /// See [`rehearsal_verdict::judge::test::Judge::batch_digest`].
+    /// See [`rehearsal_verdict::judge::advice::batch_digest`].
     pub(crate) batch_digest: Option<usize>,
     pub(crate) persistence: Persistence,
-    /// See [`rehearsal_verdict::judge::test::Judge::pause_in_job`].
+    /// See [`rehearsal_verdict::judge::advice::pause_in_job`].
     pub(crate) pause_in_job: Duration,
     /// Set if the second message of a race was submitted before the hold: how long after the first.
     pub(crate) rival_lag: Cell<Option<Duration>>,

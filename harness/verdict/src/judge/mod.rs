@@ -3,7 +3,10 @@
 //! [`test::Judge`] is the entry point. A live test asks it about each [`standing::Standing`] on the way,
 //! and about its whole run at the end. A saved test asks only the last question.
 
+pub mod advice;
+mod allowances;
 pub mod classify;
+pub mod compact;
 pub mod confirm;
 pub mod damage;
 pub(crate) mod doomed;
@@ -14,4 +17,4 @@ pub(crate) mod retry_traces;
 mod second_chance;
 pub mod standing;
 pub mod test;
-mod warm;
+pub mod warm;

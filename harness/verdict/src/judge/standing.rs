@@ -3,16 +3,14 @@
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
-use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::short_list;
 
 use crate::behavior::workload::Workload;
 use crate::compare::{Comparison, Difference, Direction, Expected, State};
-use crate::judge::classify::{drop_repeats, keep_only_duplicates};
+use crate::judge::allowances::Allowances;
+use crate::judge::classify::drop_repeats;
 use crate::judge::doomed::Doomed;
-use crate::judge::retry_traces::RetryTraces;
 use crate::model::conflict::keep_overwrites;
-use crate::model::flow::FlowCall;
 use crate::recording::control::Unavailable;
 use crate::recording::test::{Settled, Wait};
 use crate::timing::finish::WaitEnd;
@@ -30,47 +28,6 @@ pub struct Standing<'a> {
     /// Whether the test is a race in which no call fails and no process dies.
     only_holds_calls: bool,
     comparison: OnceCell<Comparison>,
-}
-
-/// The differences that do not count, given what a test has done so far.
-pub(crate) struct Allowances<'a> {
-    /// The reason why missing work is acceptable.
-    pub(crate) excuse: Option<String>,
-    /// The requests that may be repeated, each once.
-    pub(crate) repeats: Vec<&'a FlowCall>,
-    /// What the job has done, if the fault keeps it from succeeding.
-    pub(crate) doomed: Option<Doomed>,
-    /// Whether the test is a race whose held call stands for a job that still waits in its queue.
-    /// Only the columns that `held_write` has overwritten then count as differences.
-    pub(crate) is_queued_hold: bool,
-    /// The held call, if it has changed anything.
-    pub(crate) held_write: Option<NormalizedCall>,
-    pub(crate) traces: Option<RetryTraces<'a>>,
-    /// If two messages are reordered: the update of the older one. Only the order of submission is then
-    /// correct, and only the columns of this update count.
-    pub(crate) late_write: Option<&'a NormalizedCall>,
-}
-
-impl Allowances<'_> {
-    /// Removes the allowed differences from `comparison`. Returns the traces of a retry among them.
-    /// Those are allowed for a doomed job only if it has recorded its failure.
-    pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
-        drop_repeats(comparison, &self.repeats);
-        let is_handled = self
-            .doomed
-            .as_ref()
-            .is_none_or(|job| job.excuse(comparison));
-        if self.excuse.is_some() {
-            keep_only_duplicates(comparison);
-        }
-        if self.is_queued_hold {
-            keep_overwrites(&mut comparison.differences, self.held_write.as_ref());
-        }
-        self.traces
-            .as_ref()
-            .filter(|_| is_handled)
-            .map_or_default(|traces| traces.take_from(comparison))
-    }
 }
 
 impl<'a> Standing<'a> {

@@ -1,38 +1,33 @@
 //! Judges one test from what its deployment has shown.
 
-use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rehearsal_core::call::ReplyKind;
 use rehearsal_core::duration::describe;
-use rehearsal_core::evidence::{AnsweredCall, Conflict, Hit, Moment, Reason};
-use rehearsal_core::ids::Incarnation;
+use rehearsal_core::evidence::{AnsweredCall, Conflict, Moment};
 use rehearsal_core::text::short_list;
 use rehearsal_manifest::Manifest;
 
 use crate::behavior::Behavior;
 use crate::behavior::workload::Workload;
 use crate::compare::{Comparison, Difference, DifferenceKind, REPLIES, State};
+use crate::judge::allowances;
 use crate::judge::classify::{Assessment, Observation};
 use crate::judge::confirm::Shortcut;
-use crate::judge::doomed::{Doomed, Writes, distinctive_digest, excuse_missing_terminal_state};
+use crate::judge::doomed::excuse_missing_terminal_state;
 use crate::judge::miss::{self, Miss};
-use crate::judge::retry_traces::RetryTraces;
 use crate::judge::second_chance::{self, Schedule};
-use crate::judge::standing::{Allowances, Standing};
-use crate::judge::warm;
-use crate::model::conflict::is_queued_hold;
+use crate::judge::standing::Standing;
 use crate::model::error::JudgeError;
 use crate::model::fault_kind::{FaultClass, FaultKind};
-use crate::model::flow::{Event, Flow, FlowCall};
+use crate::model::flow::{Event, Flow};
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, ReasonId, SecondChance};
 use crate::model::point::{Load, Phase, TestCase};
 use crate::model::trace::{Span, Trace};
 use crate::recording::control::{Control, Unavailable};
 use crate::recording::test::{Chance, Circumstances, Observed, Settled, TestRun};
-use crate::timing::finish::{WaitEnd, is_only_delayed, is_unusual_work};
+use crate::timing::finish::WaitEnd;
 use crate::timing::horizon::{Age, DOWNTIME, drop_unawaited_work, horizon};
 
 /// What the judge needs before it can decide. The caller records that, and asks again.
@@ -119,7 +114,7 @@ pub struct Course<'a> {
     pub submitted: Moment,
     /// All calls, in the order of their replies.
     pub calls: &'a [AnsweredCall],
-    /// See [`Doomed::PermanentError`].
+    /// The state just before the first permanent error.
     pub state_at_error: Option<&'a State>,
 }
 
@@ -165,7 +160,7 @@ impl<'a> Standings<'a> {
 /// The rules for one test, or for a run without faults that submits all its messages at once.
 #[derive(Clone, Copy)]
 pub struct Judge<'a> {
-    behavior: &'a Behavior,
+    pub(super) behavior: &'a Behavior,
     pub flow: &'a Flow,
     pub workload: &'a Workload,
     pub test: Option<&'a TestCase>,
@@ -201,7 +196,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    fn manifest(&self) -> &'a Manifest {
+    pub(super) fn manifest(&self) -> &'a Manifest {
         &self.behavior.manifest
     }
 
@@ -473,7 +468,7 @@ impl<'a> Judge<'a> {
         settled: &'s Settled,
         course: Course<'_>,
     ) -> Standing<'s> {
-        let allowances = self.allowances(&settled.circumstances, course);
+        let allowances = allowances::collect(self, &settled.circumstances, course);
         Standing::new(workload, settled, allowances, self.only_holds_calls())
     }
 
@@ -486,148 +481,13 @@ impl<'a> Judge<'a> {
         course: Course<'_>,
     ) -> Comparison {
         let mut comparison = workload.compare(state);
-        let traces = self
-            .allowances(circumstances, course)
-            .apply(&mut comparison);
+        let traces = allowances::collect(self, circumstances, course).apply(&mut comparison);
         // Such a record may also be a retry that is due much later.
         comparison.differences.extend(traces);
         if self.only_holds_calls() {
             comparison.notes.clear();
         }
         comparison
-    }
-
-    /// Collects the facts that can excuse a difference from the fault-free runs, such as a repeat
-    /// that `delivery: at-least-once` allows.
-    fn allowances(&self, circumstances: &Circumstances, course: Course<'_>) -> Allowances<'a> {
-        let count = course
-            .calls
-            .partition_point(|call| call.answered <= circumstances.until);
-        let calls = &course.calls[..count];
-        let doomed = self.doomed(circumstances, Course { calls, ..course });
-        let hit = circumstances.hit.as_ref();
-        let held = hit.and_then(|hit| calls.iter().find(|answered| answered.call.id == hit.call));
-        let traces = (hit.is_some() && !self.only_holds_calls()).then(|| {
-            let work = &calls[calls.partition_point(|call| call.answered < course.submitted)..];
-            // A write that a process makes at each start is not part of an error path.
-            let work = work
-                .iter()
-                .filter(|call| !self.workload.routine().is_startup_reply(call));
-            let work: Vec<AnsweredCall> = work.cloned().collect();
-            RetryTraces::new(
-                self.flow,
-                &work,
-                &self.workload.runs[0].calls,
-                doomed.is_some(),
-            )
-        });
-        let race = self
-            .test
-            .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
-        Allowances {
-            excuse: self.excuse(circumstances),
-            repeats: self.allowed_repeats(&circumstances.hit_counts, calls),
-            doomed,
-            is_queued_hold: race.is_some_and(|(point, other)| {
-                is_queued_hold(self.flow, point, self.behavior.flow_of(Some(other)))
-            }),
-            held_write: held
-                .filter(|held| held.kind != ReplyKind::Empty)
-                .map(|held| (*held.call.normalized).clone()),
-            traces,
-            late_write: self
-                .test
-                .filter(|test| test.fault == FaultKind::Reordered)
-                .and_then(|test| Some(&self.flow.target(test)?.call)),
-        }
-    }
-
-    /// Returns the reason why the system was allowed to give up on a message.
-    fn excuse(&self, circumstances: &Circumstances) -> Option<String> {
-        let allowed = &self.manifest().explore.allowed;
-        let mut terminals = circumstances.terminals.iter();
-        if let Some((message, state)) = terminals.find(|(_, state)| allowed.contains(state)) {
-            return Some(format!("{message} ended as `{state}`"));
-        }
-        // A dead-letter queue is no excuse after a fault that a single retry would get past.
-        let queue = circumstances.dead_letters.as_ref();
-        let queue = queue.filter(|_| self.test.is_some_and(TestCase::is_persistent))?;
-        Some(format!(
-            "a message moved to the dead-letter queue `{queue}`"
-        ))
-    }
-
-    /// Returns the requests that `delivery: at-least-once` allows the system to repeat, once for
-    /// each time that a fault was triggered.
-    fn allowed_repeats(&self, hit_counts: &[usize], calls: &[AnsweredCall]) -> Vec<&'a FlowCall> {
-        let parts = self
-            .test
-            .into_iter()
-            .flat_map(TestCase::parts)
-            .zip(hit_counts);
-        let repeats = parts.filter_map(|(part, hits)| {
-            let request = self.flow.repeatable_request(part)?;
-            // An outage fails every attempt, although only the first triggers it.
-            let hits = if part.fault == FaultKind::Outage {
-                calls
-                    .iter()
-                    .filter(|answered| request.call.covers(&answered.call.normalized))
-                    .count()
-            } else {
-                *hits
-            };
-            let service = self.manifest().dependencies.get(&request.call.dependency)?;
-            service.is_at_least_once.then(|| vec![request; hits])
-        });
-        repeats.flatten().collect()
-    }
-
-    /// Returns what the job has done so far, if the fault keeps it from succeeding.
-    fn doomed(&self, circumstances: &Circumstances, course: Course<'_>) -> Option<Doomed> {
-        let test = self.test.filter(|test| test.fault.dooms_job())?;
-        let is_work = |answered: &&AnsweredCall| !self.workload.routine().is_idle_reply(answered);
-        let work = course.calls.iter().filter(is_work).filter(|answered| {
-            let began = answered.call.began;
-            began >= course.submitted && circumstances.followed_up.is_none_or(|end| began < end)
-        });
-        if test.fault == FaultKind::BadMessage {
-            return Some(Doomed::BadMessage {
-                made: Writes::among(work),
-                fault_free: Writes::among(self.workload.runs[0].calls.iter().filter(is_work)),
-            });
-        }
-        let error = circumstances.hit.as_ref()?;
-        let process_calls = work
-            .clone()
-            .filter(|answered| answered.call.incarnation == error.incarnation);
-        Some(Doomed::PermanentError {
-            at_error: self.all_differences(course.state_at_error),
-            before: Writes::of_job_before(&process_calls.collect::<Vec<_>>(), error.call),
-            after: Writes::among(work.filter(|answered| answered.call.id > error.call)),
-        })
-    }
-
-    /// Returns the differences of `state`, including those in keys that expire.
-    fn all_differences(&self, state: Option<&State>) -> Vec<Difference> {
-        let comparison = state.map_or_default(|state| self.workload.compare(state));
-        [comparison.differences, comparison.notes].concat()
-    }
-
-    /// Returns which of a request's two digests tells it from the rest of its batch, if the test refuses
-    /// it for good. `None` means that the error hits every later request, because there are no others.
-    pub fn batch_digest(&self) -> Option<usize> {
-        let test = self
-            .test
-            .filter(|test| test.fault == FaultKind::PermanentError)?;
-        let point = test.site.crash_point()?;
-        let calls = self.workload.runs[0]
-            .calls
-            .iter()
-            .map(|answered| &answered.call);
-        let batch = calls.filter(|call| {
-            call.incarnation.role == point.process && point.call.covers(&call.normalized)
-        });
-        distinctive_digest(&batch.map(|call| call.values).collect::<Vec<_>>())
     }
 
     /// Returns whether a process outlives the fault, so that it may be left unable to work
@@ -662,116 +522,9 @@ impl<'a> Judge<'a> {
         })
     }
 
-    /// Returns whether processes that have run another test have acted like fresh ones until their fault.
-    pub fn has_usual_start(&self, observed: &Observed, calls: &[AnsweredCall]) -> bool {
-        let Some(point) = self.test.and_then(|test| test.site.crash_point()) else {
-            return false;
-        };
-        let usual = warm::Usual {
-            calls: &self.workload.runs[0].calls,
-            flow: self.flow,
-            routine: self.workload.routine(),
-            generated: &self.behavior.baseline.generated_names,
-        };
-        let work = &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
-        let hit = observed.hits.first().and_then(Option::as_ref);
-        usual.is_followed_by(work, self.workload.load.messages, point, hit)
-    }
-
-    /// Returns the processes that must not run another test, after one that did not pass. `hits` has the
-    /// last hit of each fault.
-    pub fn unfit_processes(&self, hits: &[Hit], calls: &[AnsweredCall]) -> Vec<Incarnation> {
-        if self.only_holds_calls() {
-            return Vec::new();
-        }
-        warm::unfit(self.manifest(), hits, calls)
-    }
-
-    /// Returns the longest silence of a process between two calls of one job or request, without faults.
-    pub fn pause_in_job(&self) -> Duration {
-        let run = &self.workload.runs[0];
-        let mut longest = Duration::ZERO;
-        for calls in [&run.calls, &run.next_calls] {
-            let mut latest = HashMap::new();
-            for answered in calls
-                .iter()
-                .filter(|call| !self.workload.routine().is_idle_reply(call))
-            {
-                let earlier = latest.insert(&answered.call.incarnation, answered.answered);
-                if let Some(earlier) = earlier.filter(|_| answered.received == 0) {
-                    longest = longest.max(answered.call.began - earlier);
-                }
-            }
-        }
-        longest
-    }
-
     /// Returns whether a retry may be due. Only a failed call or a dead process leads to one.
-    fn may_cause_retry(&self) -> bool {
+    pub(super) fn may_cause_retry(&self) -> bool {
         self.test.is_some() && !self.only_holds_calls()
-    }
-
-    /// Returns how long a test that seems to have passed must run on, because a retry may still be due.
-    pub fn late_watch(&self, settled: &Settled) -> Option<Age> {
-        if !self.may_cause_retry() || !settled.is_idle() || settled.has_wait_end(WaitEnd::Elapsed) {
-            return None;
-        }
-        // A correct test that reached its time limit has shown signs of an unfinished job.
-        let is_suspect = settled.unfinished.is_some() && settled.waits.is_empty();
-        Some(if is_suspect || self.workload.has_late_work() {
-            Age::Horizon
-        } else {
-            Age::Late
-        })
-    }
-
-    /// Returns whether a change after a leap would also have come without it. A dead process renews no
-    /// lease, and a scheduled job comes due in any case.
-    pub fn expects_timer(&self, settled: &Settled) -> bool {
-        self.workload.has_late_work()
-            || self
-                .test
-                .is_some_and(|test| test.parts().all(|part| part.fault.stops_process()))
-            || !settled.is_idle() && settled.pending().iter().all(is_only_delayed)
-    }
-
-    /// Returns whether `reason` is work that a fault-free run does not leave behind.
-    pub fn is_work(&self, reason: &Reason) -> bool {
-        let leaves_delayed = self.workload.runs[0].leaves_delayed;
-        is_unusual_work(reason, leaves_delayed, &self.behavior.baseline.filter)
-    }
-
-    /// Removes the calls of `run` that no rule looks at. Most calls of a test are from its startup, or
-    /// are polls that find nothing.
-    pub fn compact(&self, run: &mut TestRun) {
-        let Ok(observed) = &run.observed else {
-            run.calls.clear();
-            return;
-        };
-        let is_hit = |id| observed.hits.iter().flatten().any(|hit| hit.call == id);
-        // The points of a second fault are numbered by the occurrences of their calls.
-        let counts_polls = self.test.is_none() || self.behavior.request.pairs.is_some();
-        let mut seen = HashSet::new();
-        run.calls.retain(|answered| {
-            let call = &answered.call;
-            let is_in_flow = || {
-                self.flow
-                    .calls
-                    .iter()
-                    .any(|own| own.call.covers(&call.normalized))
-            };
-            let is_repeated_poll = !counts_polls
-                && answered.answered >= observed.submitted
-                && answered.conflict.is_none()
-                && self.workload.routine().is_idle_reply(answered)
-                && (answered.kind == ReplyKind::Empty || !is_in_flow())
-                && !seen.insert((
-                    call.incarnation.clone(),
-                    call.normalized.clone(),
-                    answered.kind,
-                ));
-            is_hit(call.id) || answered.answered >= observed.began() && !is_repeated_poll
-        });
     }
 
     /// Adds the reasons for the test's mark to `result`, with its notes and its comparison.

@@ -10,10 +10,12 @@ use rehearsal_core::ids::{Incarnation, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::Manifest;
 
+use crate::judge::test::Judge;
 use crate::model::flow::Flow;
 use crate::model::point::{CrashPoint, Phase};
 use crate::model::routine::Routine;
 use crate::model::trace::GeneratedNames;
+use crate::recording::test::Observed;
 
 /// How often each role has made each call.
 type Effects<'a> = HashMap<(&'a RoleName, &'a NormalizedCall), u32>;
@@ -122,6 +124,35 @@ pub(super) fn unfit(manifest: &Manifest, hits: &[Hit], calls: &[AnsweredCall]) -
     };
     let unproven = hits.iter().filter(|hit| !has_worked_again(hit));
     unproven.map(|hit| hit.incarnation.clone()).collect()
+}
+
+/// Returns whether processes that have run another test have acted like fresh ones until their fault.
+pub fn has_usual_start(judge: &Judge<'_>, observed: &Observed, calls: &[AnsweredCall]) -> bool {
+    let Some(point) = judge.test.and_then(|test| test.site.crash_point()) else {
+        return false;
+    };
+    let usual = Usual {
+        calls: &judge.workload.runs[0].calls,
+        flow: judge.flow,
+        routine: judge.workload.routine(),
+        generated: &judge.behavior.baseline.generated_names,
+    };
+    let work = &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
+    let hit = observed.hits.first().and_then(Option::as_ref);
+    usual.is_followed_by(work, judge.workload.load.messages, point, hit)
+}
+
+/// Returns the processes that must not run another test, after one that did not pass. `hits` has the
+/// last hit of each fault.
+pub fn unfit_processes(
+    judge: &Judge<'_>,
+    hits: &[Hit],
+    calls: &[AnsweredCall],
+) -> Vec<Incarnation> {
+    if judge.only_holds_calls() {
+        return Vec::new();
+    }
+    unfit(judge.manifest(), hits, calls)
 }
 
 #[cfg(test)]

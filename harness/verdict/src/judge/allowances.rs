@@ -1,0 +1,184 @@
+//! Finds the differences from the fault-free runs that the fault of a test permits.
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::evidence::AnsweredCall;
+use rehearsal_core::normalized::NormalizedCall;
+
+use crate::compare::{Comparison, Difference, State};
+use crate::judge::classify::{drop_repeats, keep_only_duplicates};
+use crate::judge::doomed::{Doomed, Writes};
+use crate::judge::retry_traces::RetryTraces;
+use crate::judge::test::{Course, Judge};
+use crate::model::conflict::{is_queued_hold, keep_overwrites};
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::FlowCall;
+use crate::model::point::TestCase;
+use crate::recording::test::Circumstances;
+
+/// The differences that do not count, given what a test has done so far.
+pub(crate) struct Allowances<'a> {
+    /// The reason why missing work is acceptable.
+    pub(crate) excuse: Option<String>,
+    /// The requests that may be repeated, each once.
+    pub(crate) repeats: Vec<&'a FlowCall>,
+    /// What the job has done, if the fault keeps it from succeeding.
+    pub(crate) doomed: Option<Doomed>,
+    /// Whether the test is a race whose held call stands for a job that still waits in its queue.
+    /// Only the columns that `held_write` has overwritten then count as differences.
+    pub(crate) is_queued_hold: bool,
+    /// The held call, if it has changed anything.
+    pub(crate) held_write: Option<NormalizedCall>,
+    pub(crate) traces: Option<RetryTraces<'a>>,
+    /// If two messages are reordered: the update of the older one. Only the order of submission is then
+    /// correct, and only the columns of this update count.
+    pub(crate) late_write: Option<&'a NormalizedCall>,
+}
+
+impl Allowances<'_> {
+    /// Removes the allowed differences from `comparison`. Returns the traces of a retry among them.
+    /// Those are allowed for a doomed job only if it has recorded its failure.
+    pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
+        drop_repeats(comparison, &self.repeats);
+        let is_handled = self
+            .doomed
+            .as_ref()
+            .is_none_or(|job| job.excuse(comparison));
+        if self.excuse.is_some() {
+            keep_only_duplicates(comparison);
+        }
+        if self.is_queued_hold {
+            keep_overwrites(&mut comparison.differences, self.held_write.as_ref());
+        }
+        self.traces
+            .as_ref()
+            .filter(|_| is_handled)
+            .map_or_default(|traces| traces.take_from(comparison))
+    }
+}
+
+/// Collects the facts that can excuse a difference from the fault-free runs, such as a repeat
+/// that `delivery: at-least-once` allows.
+pub(super) fn collect<'a>(
+    judge: &Judge<'a>,
+    circumstances: &Circumstances,
+    course: Course<'_>,
+) -> Allowances<'a> {
+    let count = course
+        .calls
+        .partition_point(|call| call.answered <= circumstances.until);
+    let calls = &course.calls[..count];
+    let doomed = doomed(judge, circumstances, Course { calls, ..course });
+    let hit = circumstances.hit.as_ref();
+    let held = hit.and_then(|hit| calls.iter().find(|answered| answered.call.id == hit.call));
+    let traces = (hit.is_some() && !judge.only_holds_calls()).then(|| {
+        let work = &calls[calls.partition_point(|call| call.answered < course.submitted)..];
+        // A write that a process makes at each start is not part of an error path.
+        let work = work
+            .iter()
+            .filter(|call| !judge.workload.routine().is_startup_reply(call));
+        let work: Vec<AnsweredCall> = work.cloned().collect();
+        RetryTraces::new(
+            judge.flow,
+            &work,
+            &judge.workload.runs[0].calls,
+            doomed.is_some(),
+        )
+    });
+    let race = judge
+        .test
+        .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
+    Allowances {
+        excuse: excuse(judge, circumstances),
+        repeats: allowed_repeats(judge, &circumstances.hit_counts, calls),
+        doomed,
+        is_queued_hold: race.is_some_and(|(point, other)| {
+            is_queued_hold(judge.flow, point, judge.behavior.flow_of(Some(other)))
+        }),
+        held_write: held
+            .filter(|held| held.kind != ReplyKind::Empty)
+            .map(|held| (*held.call.normalized).clone()),
+        traces,
+        late_write: judge
+            .test
+            .filter(|test| test.fault == FaultKind::Reordered)
+            .and_then(|test| Some(&judge.flow.target(test)?.call)),
+    }
+}
+
+/// Returns the reason why the system was allowed to give up on a message.
+fn excuse(judge: &Judge<'_>, circumstances: &Circumstances) -> Option<String> {
+    let allowed = &judge.manifest().explore.allowed;
+    let mut terminals = circumstances.terminals.iter();
+    if let Some((message, state)) = terminals.find(|(_, state)| allowed.contains(state)) {
+        return Some(format!("{message} ended as `{state}`"));
+    }
+    // A dead-letter queue is no excuse after a fault that a single retry would get past.
+    let queue = circumstances.dead_letters.as_ref();
+    let queue = queue.filter(|_| judge.test.is_some_and(TestCase::is_persistent))?;
+    Some(format!(
+        "a message moved to the dead-letter queue `{queue}`"
+    ))
+}
+
+/// Returns the requests that `delivery: at-least-once` allows the system to repeat, once for
+/// each time that a fault was triggered.
+fn allowed_repeats<'a>(
+    judge: &Judge<'a>,
+    hit_counts: &[usize],
+    calls: &[AnsweredCall],
+) -> Vec<&'a FlowCall> {
+    let parts = judge
+        .test
+        .into_iter()
+        .flat_map(TestCase::parts)
+        .zip(hit_counts);
+    let repeats = parts.filter_map(|(part, hits)| {
+        let request = judge.flow.repeatable_request(part)?;
+        // An outage fails every attempt, although only the first triggers it.
+        let hits = if part.fault == FaultKind::Outage {
+            calls
+                .iter()
+                .filter(|answered| request.call.covers(&answered.call.normalized))
+                .count()
+        } else {
+            *hits
+        };
+        let service = judge
+            .manifest()
+            .dependencies
+            .get(&request.call.dependency)?;
+        service.is_at_least_once.then(|| vec![request; hits])
+    });
+    repeats.flatten().collect()
+}
+
+/// Returns what the job has done so far, if the fault keeps it from succeeding.
+fn doomed(judge: &Judge<'_>, circumstances: &Circumstances, course: Course<'_>) -> Option<Doomed> {
+    let test = judge.test.filter(|test| test.fault.dooms_job())?;
+    let is_work = |answered: &&AnsweredCall| !judge.workload.routine().is_idle_reply(answered);
+    let work = course.calls.iter().filter(is_work).filter(|answered| {
+        let began = answered.call.began;
+        began >= course.submitted && circumstances.followed_up.is_none_or(|end| began < end)
+    });
+    if test.fault == FaultKind::BadMessage {
+        return Some(Doomed::BadMessage {
+            made: Writes::among(work),
+            fault_free: Writes::among(judge.workload.runs[0].calls.iter().filter(is_work)),
+        });
+    }
+    let error = circumstances.hit.as_ref()?;
+    let process_calls = work
+        .clone()
+        .filter(|answered| answered.call.incarnation == error.incarnation);
+    Some(Doomed::PermanentError {
+        at_error: all_differences(judge, course.state_at_error),
+        before: Writes::of_job_before(&process_calls.collect::<Vec<_>>(), error.call),
+        after: Writes::among(work.filter(|answered| answered.call.id > error.call)),
+    })
+}
+
+/// Returns the differences of `state`, including those in keys that expire.
+fn all_differences(judge: &Judge<'_>, state: Option<&State>) -> Vec<Difference> {
+    let comparison = state.map_or_default(|state| judge.workload.compare(state));
+    [comparison.differences, comparison.notes].concat()
+}
