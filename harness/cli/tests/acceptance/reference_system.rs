@@ -15,6 +15,7 @@ use crate::python::output_text;
 use crate::summary::counts;
 
 const FIVE_MESSAGES: &str = "features/quarantine/five-messages.feature";
+const BUILD_STEP: &str = "build:\n  - cargo build --quiet --bin document-service\n";
 
 /// Returns a Cargo command that builds the service.
 fn cargo_build() -> Command {
@@ -54,11 +55,7 @@ fn project(replacements: &[(&str, &str)]) -> TempDir {
         symlink(repository().join(name), project.path().join(name)).unwrap();
     }
     let mut manifest = fs::read_to_string(repository().join("rehearsal.yaml")).unwrap();
-    let no_build = (
-        "build:\n  - cargo build --quiet --bin document-service\n",
-        "",
-    );
-    for (original, replacement) in [no_build].iter().chain(replacements) {
+    for (original, replacement) in [(BUILD_STEP, "")].iter().chain(replacements) {
         assert!(manifest.contains(original), "{original}");
         manifest = manifest.replace(original, replacement);
     }
@@ -133,6 +130,52 @@ fn untrusted_database_certificate_is_rejected() {
     let project = project(&replacements);
     let printed = rehearse(&project, &[FIVE_MESSAGES, "--name", "harmless"], 3);
     assert_mentions(&printed, &["certificate"]);
+}
+
+/// Inside the workspace, the service also gets the Cargo features that other packages enable. Only
+/// a build outside of it shows that the service asks for all that it needs.
+#[test]
+fn copy_builds_by_itself() {
+    let project = TempDir::new().unwrap();
+    let copy = || {
+        let mut script = Command::new(repository().join("system/standalone/copy"));
+        script.arg(project.path()).output().unwrap()
+    };
+    let copied = copy();
+    assert!(copied.status.success(), "{}", output_text(&copied));
+    assert_eq!(copy().status.code(), Some(2), "it overwrote a directory");
+
+    // The base images need a registry, so build from the files that the Dockerfile copies.
+    let context = TempDir::new().unwrap();
+    let dockerfile = fs::read_to_string(project.path().join("Dockerfile")).unwrap();
+    for line in dockerfile.lines() {
+        let words: Vec<&str> = line.split(' ').collect();
+        if let ["COPY", sources @ .., _] = &words[..] {
+            for name in sources.iter().take_while(|word| !word.starts_with("--")) {
+                symlink(project.path().join(name), context.path().join(name)).unwrap();
+            }
+        }
+    }
+    // With the same profile and build directory, Cargo reuses the dependencies whose features match.
+    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
+    let profiles = context.path().join("profiles.toml");
+    let start = workspace.find("[profile.dev]").unwrap();
+    fs::write(&profiles, &workspace[start..]).unwrap();
+    let built = Command::new(env!("CARGO"))
+        .args(["build", "--quiet", "--locked", "--config"])
+        .arg(&profiles)
+        .env("CARGO_BUILD_BUILD_DIR", repository().join("target"))
+        .env("CARGO_TARGET_DIR", project.path().join("target"))
+        .current_dir(context.path())
+        .output()
+        .unwrap();
+    assert!(built.status.success(), "{}", output_text(&built));
+
+    let manifest = project.path().join("rehearsal.yaml");
+    let text = fs::read_to_string(&manifest).unwrap();
+    fs::write(&manifest, text.replace(BUILD_STEP, "")).unwrap();
+    let printed = rehearse(&project, &[FIVE_MESSAGES], 0);
+    assert_eq!(counts(project.path()), json!({ "passed": 4 }), "{printed}");
 }
 
 /// Removes the containers of the walk-through, even if it fails halfway.
