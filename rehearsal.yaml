@@ -177,6 +177,7 @@ processes:
       DATABASE_RETRY: 200ms
       QUEUE_PAUSE: 100ms
       LEASE: ${setting.lease}
+      QUARANTINE_SHARE: ${setting.quarantine threshold}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
 
 # The publisher polls constantly. It counts as idle when no row is waiting to be sent.
@@ -439,6 +440,19 @@ totals:
   jobs with altered metadata:
     reported: { dependency: database, query: "select count(*) from jobs where metadata <> jsonb_build_object('sender', 'rehearsal', 'copies', array[1, 2])" }
     always: 0
+  # The query lists the MD5 hash of every document in features/content/. A record has no copy if the
+  # download was the problem, and must then say so.
+  records with a wrong copy:
+    reported:
+      dependency: database
+      query: >-
+        select count(*) from quarantine where job_id is not null and case
+          when media_type is null then diagnostics not like '% was not copied: %'
+          else md5(content) not in
+            ('72ddc978227152841da459e76d410e1f', '0d9e9d48e301a46ec450d10ee4290f38', 'ca32e9ceb2258a21dc1af535a997158a',
+             'e490409e9d6b8be586f778b86c2fb95b', '5022c6b01d95491d792d755317183d78', '3ecc3f885f35542112ff1489eb773fb8',
+             '338562ecdc242cb0427c33fbf18d105a') end
+    always: 0
   open attempts of finished jobs:
     reported:
       dependency: database
@@ -469,7 +483,7 @@ order:
   - { stage: partner-sending, after: intent-recorded }
 
 # Checked when the system is idle. Every attempt needs a receive. A job that is quarantined at the
-# attempt limit must have used all its attempts, and its content must be stored intact.
+# attempt limit must have used all its attempts.
 attempts:
   started: attempts started
   exhausted:
@@ -478,7 +492,6 @@ attempts:
     label: attempt limit
     limit: ${setting.attempt limit}
     counted: recorded failure count
-    content: recorded content
     last_stage: recorded stage
 
 # Commands that a scenario can run, as in `When the operator runs replay for M2`.
@@ -492,6 +505,7 @@ operator:
       DOCUMENT_STORE_URL: ${document-store.url}
       RECONCILE_AGAIN: ${setting.reconcile interval}
       LEASE: ${setting.lease}
+      QUARANTINE_SHARE: ${setting.quarantine threshold}
   outbox: { command: [target/debug/document-service, operator, outbox, --json], environment: { DATABASE_URL: "${database.url}" } }
   list: { command: [target/debug/document-service, operator, list, --json], environment: { DATABASE_URL: "${database.url}" } }
   show: { command: [target/debug/document-service, operator, show, "${message.job}", --json], environment: { DATABASE_URL: "${database.url}" } }
@@ -554,16 +568,13 @@ observations:
                             order by id desc limit 1) q,
              jsonb_array_elements(q.attempts) a
       where num_nulls(a ->> 'received_at', a ->> 'ended_at', a ->> 'incarnation', a ->> 'stage', a ->> 'state') = 0
-  recorded content:
-    dependency: database
-    query: "select encode(content, 'base64') from quarantine where coalesce(job_id::text, message_id) = $1 order by id desc limit 1"
-    base64: true
   recorded stage:
     dependency: database
     query: "select last_stage from quarantine where coalesce(job_id::text, message_id) = $1 order by id desc limit 1"
   stored content: { operator: show, path: $.content_base64, base64: true }
   stored body: { operator: show, path: $.body_base64, base64: true }
   stored failure count: { operator: show, path: $.counted }
+  diagnostics: { operator: show, path: $.diagnostics }
   last stage: { operator: show, path: $.last_stage }
   label: { operator: show, path: $.label }
   first attempt state: { operator: show, path: "$.attempts[0].state" }

@@ -80,3 +80,13 @@ Feature: Invalid messages
       | quarantined (undecodable) | 1 |
       | left in queue             | 1 |
     And stopped was reached with "quarantine full"
+
+  Scenario: a message that has filled quarantine does not stop the fleet when it comes back
+    Given the quarantine capacity is 1
+    And the worker is killed at quarantined of any message once
+    When M1 is put on the queue jobs with the body "not JSON"
+    Then the totals are
+      | quarantined (undecodable) | 1 |
+      | left in queue             | 0 |
+    And M1 was received twice
+    And consumption is "normal"

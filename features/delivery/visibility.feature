@@ -98,3 +98,21 @@ Feature: Visibility timeouts and retry backoff
       | attempts counted | 1 |
       | completed        | 3 |
     And M1 to M3 reached received no sooner than 900ms after released
+
+  Scenario Outline: a throttled job waits for the Retry-After of the <dependency>
+    Given the message M1
+    And the <dependency> responds with 429
+      | only               | <call> |
+      | until              | 1 call |
+      | header Retry-After | 2      |
+    When M1 is submitted
+    Then the totals are
+      | attempts started | 2 |
+      | attempts counted | 0 |
+      | completed        | 1 |
+    And M1 reached received no sooner than 1900ms after released
+
+    Examples:
+      | dependency     | call                     |
+      | partner        | POST /notifications      |
+      | document-store | GET /documents/{message} |

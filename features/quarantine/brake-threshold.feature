@@ -48,37 +48,36 @@ Feature: Thresholds of the quarantine brake
       | left in queue               | 1 |
     And consumption is "stopped"
 
-  Scenario: the brake does not hold back an undecodable message
-    Given the messages M1 to M11
-    And M9 to M11 are malformed
-    And the attempt limit is 1
+  Scenario: undecodable messages trigger the brake and are held back by it
+    Given the messages M1 to M8
     And the quarantine threshold is 20
+    And consumption is expected to stop
     When all messages are submitted
     Then the totals are
-      | completed                   | 8 |
-      | quarantined (attempt limit) | 3 |
-    When M12 is put on the queue jobs with the body "not JSON"
+      | completed | 8 |
+    When M9 is put on the queue jobs with the body "not JSON"
+    And M10 is put on the queue jobs with the body "not JSON"
+    And M11 is put on the queue jobs with the body "not JSON"
+    And M12 is put on the queue jobs with the body "not JSON"
     Then the totals are
-      | quarantined (attempt limit) | 3 |
-      | quarantined (undecodable)   | 1 |
-      | left in queue               | 0 |
-    And consumption is "normal"
+      | quarantined (undecodable) | 3 |
+      | left in queue             | 1 |
+    And stopped was reached with "quarantine rate too high"
 
-  Scenario: unknown outcomes do not trigger the brake
+  Scenario: unknown outcomes trigger the brake and are held back by it
     Given the messages M1 to M12
-    And M12 is malformed
-    And the attempt limit is 1
     And the quarantine threshold is 20
+    And consumption is expected to stop
     And the partner responds with 502
-      | only | POST /notifications |
-      | for  | M9, M10 and M11     |
+      | only  | POST /notifications  |
+      | for   | M9, M10, M11 and M12 |
+      | until | stopped              |
     When all messages are submitted
     Then the totals are
       | completed                     | 8 |
       | quarantined (outcome unknown) | 3 |
-      | quarantined (attempt limit)   | 1 |
-      | left in queue                 | 0 |
-    And consumption is "normal"
+      | left in queue                 | 1 |
+    And stopped was reached with "quarantine rate too high"
 
   # Fifty quarantined jobs fill the window and exceed 99%. If M1 still counted, they would not.
   Scenario: only the last 50 jobs count

@@ -113,27 +113,6 @@ Feature: Detecting an outage
       | partner        | POST /notifications      | external service |
       | document-store | GET /documents/{message} | document store   |
 
-  Scenario Outline: 404 responses from the <dependency> are not an outage
-    Given the messages M1 to M3
-    And the attempt limit is 1
-    And the concurrency is 3
-    And M1 to M3 wait for each other at started
-    And the <dependency> responds with 404
-      | only  | <call>  |
-      | until | 3 calls |
-    When all messages are submitted
-    Then the totals are
-      | attempts counted            | 3 |
-      | quarantined (attempt limit) | 3 |
-      | left in queue               | 0 |
-      | external requests           | 0 |
-    And paused was reached 0 times
-
-    Examples:
-      | dependency     | call                     |
-      | partner        | POST /notifications      |
-      | document-store | GET /documents/{message} |
-
   Scenario: an outage does not excuse earlier or unrelated failures
     Given the messages M1 to M5
     And M5 is malformed

@@ -64,7 +64,7 @@ Feature: Outages of a shared dependency
       | left in queue                             | 0       |
       | dead letters                              | 0       |
 
-  Scenario: rate limiting is neither a failure nor an outage
+  Scenario: rate limiting never counts as a failure
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
@@ -80,7 +80,6 @@ Feature: Outages of a shared dependency
       | quarantined       | 0   |
       | left in queue     | 0   |
       | external requests | 200 |
-    And paused was reached 0 times
     And released was reached at least once
 
   Scenario: one job that always gets 503 is quarantined without a pause

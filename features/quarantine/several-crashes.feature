@@ -61,3 +61,12 @@ Feature: Several crashes in a short time
       | attempts counted | 3 |
       | completed        | 5 |
     And paused was reached 0 times
+
+  Scenario: crashes during writes pause the fleet, and no write is repeated
+    Given the worker is killed at partner-sent of M1, M2 and M3 once
+    When all messages are submitted
+    Then the totals are
+      | completed                     | 2 |
+      | quarantined (outcome unknown) | 3 |
+      | external requests             | 5 |
+    And paused was reached with "several crashes"

@@ -641,15 +641,10 @@ outage-one-failure-earlier:
   description: "Declaring an outage takes one failed message too few."
   scenarios: ["outage-detection: two jobs that fail together are not an outage"]
 
-throttling-is-an-outage:
-  rules: [21]
-  description: "Status 429 is treated as a dependency failure."
-  scenarios: ["outage: rate limiting is neither a failure nor an outage"]
-
 throttling-counted:
   rules: [21]
   description: "Status 429 from the external service counts toward the attempt limit."
-  scenarios: ["outage: rate limiting is neither a failure nor an outage"]
+  scenarios: ["outage: rate limiting never counts as a failure"]
 
 throttled-read-counted:
   rules: [21]
@@ -904,11 +899,6 @@ brake-after-eleven-jobs:
   description: "The brake applies after eleven finished jobs instead of ten."
   scenarios: ["brake: jobs quarantined before a restart count toward the brake"]
 
-brake-on-every-label:
-  rules: [29]
-  description: "The brake also applies to other labels, such as `undecodable`."
-  scenarios: ["brake-threshold: the brake does not hold back an undecodable message"]
-
 timeouts-bypass-brake:
   rules: [29]
   description: "A job that timed out is quarantined even if the quarantine rate is too high."
@@ -1093,11 +1083,6 @@ status-counts-dead-workers:
   rules: [30, 12]
   description: "`operator status` counts dead workers as alive."
   scenarios: ["operator: the status shows the number of in-flight, quarantined and pending jobs"]
-
-brake-counts-unknown-outcomes:
-  rules: [29]
-  description: "Unknown outcomes count toward the quarantine rate."
-  scenarios: ["brake-threshold: unknown outcomes do not trigger the brake"]
 
 # Other ways to break the same rules.
 transient-failure-resets-rejections:
@@ -1338,16 +1323,6 @@ success-resets-all-dependencies:
   rules: [21]
   description: "A successful call to one dependency resets the failures of all dependencies."
   scenarios: ["outage: several jobs that fail against the partner in a row pause the fleet"]
-
-missing-document-blamed-on-the-store:
-  rules: [21]
-  description: "A missing document is treated as a failure of the document store."
-  scenarios: ["outage-detection: 404 responses from the document-store are not an outage"]
-
-rejection-blamed-on-the-service:
-  rules: [21]
-  description: "A rejected write is treated as a failure of the external service."
-  scenarios: ["outage-detection: 404 responses from the partner are not an outage"]
 
 outage-excuses-unrelated-failures:
   rules: [22]
@@ -1637,3 +1612,83 @@ undecodable-bypasses-capacity:
   rules: [28]
   description: "A full quarantine still accepts undecodable messages."
   scenarios: ["invalid-messages: an invalid message stays in the queue if quarantine is full"]
+
+unknown-status-not-a-dependency-failure:
+  rules: [21]
+  description: "A status with an unknown outcome, such as 502, is not a failure of the external service."
+  scenarios: ["outage-statuses: a partner whose gateway responds with 502"]
+
+rejected-writes-never-pause:
+  rules: [21]
+  description: "A 4xx response of the external service is always blamed on the job."
+  scenarios: ["outage-statuses: three jobs that get 403 from the partner"]
+
+rejected-reads-never-pause:
+  rules: [21]
+  description: "A 4xx response of the document store is always blamed on the job."
+  scenarios: ["outage-statuses: three jobs that get 404 from the document-store"]
+
+throttling-never-pauses:
+  rules: [21]
+  description: "Workers keep receiving while the external service rate-limits every job."
+  scenarios: ["outage-statuses: three jobs that get 429 from the partner"]
+
+probe-accepts-client-errors:
+  rules: [21, 22]
+  description: "A health probe accepts a 4xx response."
+  scenarios: ["outage-statuses: a partner whose gateway responds with 403"]
+
+retry-after-ignored:
+  rules: [11]
+  description: "A throttled message is released before the time in `Retry-After`."
+  scenarios: ["visibility: a throttled job waits for the Retry-After of the partner"]
+
+crashes-during-writes-ignored:
+  rules: [23]
+  description: "Crashes during the external write never pause the fleet."
+  scenarios: ["several-crashes: crashes during writes pause the fleet"]
+
+brake-ignores-unknown-outcomes:
+  rules: [29]
+  description: "Unknown outcomes do not count toward the quarantine rate."
+  scenarios: ["brake-threshold: unknown outcomes trigger the brake"]
+
+brake-ignores-invalid-messages:
+  rules: [29]
+  description: "Messages without a job do not count toward the quarantine rate."
+  scenarios: ["brake-threshold: undecodable messages trigger the brake"]
+
+limits-apply-to-existing-record:
+  rules: [28]
+  description: "The fleet stops for a redelivered message that already has its record."
+  scenarios: ["invalid-messages: a message that has filled quarantine"]
+
+fatal-download-repeated:
+  rules: [25]
+  description: "A document is downloaded for its record although its download kills the worker."
+  scenarios: ["downloads: a document that kills the worker during its download"]
+
+fatal-copy-repeated:
+  rules: [25]
+  description: "The download for a record is repeated after it has killed a worker."
+  scenarios: ["downloads: a download that kills the worker during quarantine"]
+
+copy-deferred-forever:
+  rules: [25]
+  description: "A job whose document cannot be read is never quarantined."
+  scenarios: ["downloads: a document that always gets 500"]
+
+copy-ignores-outage:
+  rules: [25, 22]
+  description: "An outage of the document store during quarantine does not pause the fleet."
+  scenarios: ["downloads: quarantine waits for the end of an outage"]
+
+size-limit-ignored:
+  rules: [10]
+  description: "A document of any size is downloaded."
+  scenarios: ["downloads: a document above the size limit"]
+
+size-limit-one-less:
+  rules: [10]
+  description: "A document of exactly the maximum size is rejected."
+  scenarios: ["downloads: a document of exactly the maximum size"]

@@ -46,6 +46,20 @@ pub(crate) struct Sqs {
     pub(crate) pause: Duration,
 }
 
+/// Settings for reading documents.
+#[derive(Args, Clone)]
+pub(crate) struct Documents {
+    /// Base URL of the document store. Documents are read with `GET {url}/documents/{reference}`.
+    #[arg(long, env = "DOCUMENT_STORE_URL")]
+    pub(crate) document_store_url: String,
+    /// Timeout for reading a document.
+    #[arg(long, env = "DOCUMENT_TIMEOUT", default_value = "10s", value_parser = duration::parse)]
+    pub(crate) document_timeout: Duration,
+    /// Maximum size of a document, in bytes. The download of a larger one is abandoned.
+    #[arg(long, env = "MAX_DOCUMENT_BYTES", default_value_t = 16 << 20)]
+    pub(crate) max_document_bytes: usize,
+}
+
 /// Settings of the `api` role.
 #[derive(Args)]
 pub(crate) struct Api {
@@ -97,8 +111,8 @@ pub(crate) struct Quarantine {
     /// Maximum number of open quarantine records. Workers stop instead of adding more.
     #[arg(long, env = "QUARANTINE_CAPACITY", default_value_t = 1000)]
     pub(crate) quarantine_capacity: u32,
-    /// Stop all workers if more than this percentage of the last 50 jobs reached the attempt limit
-    /// or timed out. Use 100 to disable the check.
+    /// Stop all workers if more than this percentage of the last 50 jobs were quarantined, with any
+    /// label. Use 100 to disable the check.
     #[arg(long, env = "QUARANTINE_SHARE", default_value_t = 20,
           value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) quarantine_share: u32,
@@ -114,12 +128,8 @@ pub(crate) struct Worker {
     /// URL of the job queue.
     #[arg(long, env = "QUEUE_URL")]
     pub(crate) queue_url: String,
-    /// Base URL of the document store. Documents are read with `GET {url}/documents/{reference}`.
-    #[arg(long, env = "DOCUMENT_STORE_URL")]
-    pub(crate) document_store_url: String,
-    /// Timeout for reading a document.
-    #[arg(long, env = "DOCUMENT_TIMEOUT", default_value = "10s", value_parser = duration::parse)]
-    pub(crate) document_timeout: Duration,
+    #[command(flatten)]
+    pub(crate) documents: Documents,
     /// Base URL of the external service, which is notified with `POST {url}/notifications`.
     #[arg(long, env = "EXTERNAL_URL")]
     pub(crate) external_url: String,
@@ -172,7 +182,7 @@ pub(crate) struct Worker {
     /// Only crashes within this period can trigger a health check.
     #[arg(long, env = "CRASH_WINDOW", default_value = "1m", value_parser = duration::parse)]
     pub(crate) crash_window: Duration,
-    /// Path of the health endpoint on each dependency.
+    /// Path of the health endpoint on each dependency. Only a 2xx status counts as healthy.
     #[arg(long, env = "PROBE_PATH", default_value = "/healthz")]
     pub(crate) probe_path: String,
     /// How often a paused or stopped worker checks whether it can resume.
@@ -206,12 +216,8 @@ pub(crate) struct Reconciler {
     /// URL of the dead-letter queue.
     #[arg(long, env = "DEAD_LETTER_URL")]
     pub(crate) dead_letter_url: String,
-    /// Base URL of the document store. Used to copy a document into its quarantine record.
-    #[arg(long, env = "DOCUMENT_STORE_URL")]
-    pub(crate) document_store_url: String,
-    /// Timeout for reading a document.
-    #[arg(long, env = "DOCUMENT_TIMEOUT", default_value = "10s", value_parser = duration::parse)]
-    pub(crate) document_timeout: Duration,
+    #[command(flatten)]
+    pub(crate) documents: Documents,
     /// Long-poll wait for each receive (at most `20s`).
     #[arg(long, env = "WAIT_TIME", default_value = "20s", value_parser = duration::parse)]
     pub(crate) wait_time: Duration,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use reqwest::header::HeaderName;
 use serde_json::json;
+use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::http;
@@ -21,16 +22,13 @@ pub(crate) enum WriteOutcome {
     Performed(String),
     /// The write was not performed and can be retried.
     NotPerformed(String),
-    /// The service rate-limited the request. This does not count toward the job's attempt limit.
-    Throttled(String),
+    /// The service rate-limited the request, and asks for this delay. This does not count toward
+    /// the job's attempt limit.
+    Throttled(String, Duration),
     /// The service rejected the request with a 4xx status.
     Rejected(String),
     /// The write may have been performed, so it must not be retried.
-    Unknown {
-        reason: String,
-        /// Whether the request got no response at all, which may indicate an outage.
-        no_response: bool,
-    },
+    Unknown(String),
 }
 
 /// A client for the external service.
@@ -88,7 +86,10 @@ impl ExternalService {
         let request =
             request.json(&json!({ "job_id": job, "document": document, "characters": characters }));
         match request.send().await {
-            Ok(response) => classify(response.status().as_u16(), &self.not_performed),
+            Ok(response) => {
+                let delay = http::retry_after(response.headers(), OffsetDateTime::now_utc());
+                classify(response.status().as_u16(), delay, &self.not_performed)
+            }
             Err(error) if is_connection_refused(&error) => {
                 WriteOutcome::NotPerformed("connection refused".into())
             }
@@ -97,26 +98,20 @@ impl ExternalService {
             Err(error) if error.is_connect() && http::uses_tls(&self.url) => {
                 WriteOutcome::NotPerformed(crate::error_chain(error))
             }
-            Err(error) => WriteOutcome::Unknown {
-                reason: crate::error_chain(error),
-                no_response: true,
-            },
+            Err(error) => WriteOutcome::Unknown(crate::error_chain(error)),
         }
     }
 }
 
 /// Maps a status code to the outcome of the write.
-fn classify(status: u16, not_performed: &[u16]) -> WriteOutcome {
+fn classify(status: u16, retry_after: Duration, not_performed: &[u16]) -> WriteOutcome {
     let detail = format!("HTTP {status}");
     match status {
         200..=299 => WriteOutcome::Performed(detail),
-        429 if not_performed.contains(&429) => WriteOutcome::Throttled(detail),
+        429 if not_performed.contains(&429) => WriteOutcome::Throttled(detail, retry_after),
         declared if not_performed.contains(&declared) => WriteOutcome::NotPerformed(detail),
         400..=499 => WriteOutcome::Rejected(detail),
-        _ => WriteOutcome::Unknown {
-            reason: detail,
-            no_response: false,
-        },
+        _ => WriteOutcome::Unknown(detail),
     }
 }
 
@@ -138,6 +133,10 @@ mod tests {
 
     const NOT_PERFORMED: [u16; 2] = [429, 503];
 
+    fn classify(status: u16, not_performed: &[u16]) -> WriteOutcome {
+        super::classify(status, Duration::ZERO, not_performed)
+    }
+
     #[test]
     fn success_is_performed() {
         for status in [200, 201, 202, 204] {
@@ -156,7 +155,7 @@ mod tests {
         ));
         assert!(matches!(
             classify(429, &NOT_PERFORMED),
-            WriteOutcome::Throttled(_)
+            WriteOutcome::Throttled(..)
         ));
         assert!(matches!(
             classify(409, &[409]),
@@ -180,10 +179,10 @@ mod tests {
         for status in [302, 500, 502, 504, 599] {
             assert!(matches!(
                 classify(status, &NOT_PERFORMED),
-                WriteOutcome::Unknown { .. }
+                WriteOutcome::Unknown(_)
             ));
         }
-        assert!(matches!(classify(503, &[]), WriteOutcome::Unknown { .. }));
+        assert!(matches!(classify(503, &[]), WriteOutcome::Unknown(_)));
     }
 
     fn client(address: &str, timeout: Duration) -> ExternalService {
@@ -234,10 +233,7 @@ mod tests {
         let outcome = client(&address, Duration::from_secs(5))
             .notify(Uuid::nil(), "M1", 1)
             .await;
-        assert!(
-            matches!(outcome, WriteOutcome::Unknown { .. }),
-            "{outcome:?}"
-        );
+        assert!(matches!(outcome, WriteOutcome::Unknown(_)), "{outcome:?}");
         assert_eq!(server.await.unwrap(), 1);
     }
 }

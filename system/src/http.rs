@@ -1,8 +1,11 @@
-//! The settings that all HTTP clients of the service share.
+//! The code that all HTTP clients of the service share.
 
 use std::time::Duration;
 
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 use reqwest::{ClientBuilder, Url};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc2822;
 
 /// Parses the base URL of a dependency.
 pub(crate) fn parse_base_url(url: &str) -> Result<Url, String> {
@@ -42,9 +45,40 @@ pub(crate) fn client(urls: &[&Url], timeout: Duration) -> ClientBuilder {
     }
 }
 
+/// Returns the delay that the `Retry-After` header asks for, as seconds or as a date. Returns zero
+/// if the header is missing or invalid.
+pub(crate) fn retry_after(headers: &HeaderMap, now: OffsetDateTime) -> Duration {
+    let parse = |text: &str| match text.parse() {
+        Ok(seconds) => Some(Duration::from_secs(seconds)),
+        Err(_) => (OffsetDateTime::parse(text, &Rfc2822).ok()? - now)
+            .try_into()
+            .ok(),
+    };
+    let text = headers
+        .get(RETRY_AFTER)
+        .and_then(|value| value.to_str().ok());
+    text.and_then(parse).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let now = OffsetDateTime::UNIX_EPOCH + Duration::from_secs(10);
+        for (text, seconds) in [
+            ("3", 3),
+            ("Thu, 01 Jan 1970 00:01:00 GMT", 50),
+            ("Thu, 01 Jan 1970 00:00:01 GMT", 0),
+            ("-1", 0),
+            ("soon", 0),
+        ] {
+            let headers = HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap())]);
+            assert_eq!(retry_after(&headers, now).as_secs(), seconds, "{text}");
+        }
+        assert_eq!(retry_after(&HeaderMap::new(), now), Duration::ZERO);
+    }
 
     #[test]
     fn accepts_only_http_and_https() {

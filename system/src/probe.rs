@@ -43,14 +43,15 @@ impl Probes {
         })
     }
 
-    /// Returns whether the dependency responds with a status other than 5xx.
+    /// Returns whether the dependency responds with a 2xx status. A gateway in front of a service
+    /// that is down may respond with any other.
     pub(crate) async fn is_healthy(&self, dependency: Dependency) -> bool {
         let url = match dependency {
             Dependency::DocumentStore => &self.document_store,
             Dependency::ExternalService => &self.external,
         };
         match self.client.get(url.clone()).send().await {
-            Ok(response) => !response.status().is_server_error(),
+            Ok(response) => response.status().is_success(),
             Err(_) => false,
         }
     }

@@ -5,9 +5,12 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use crate::config;
-use crate::documents::{DocumentError, DocumentStore};
+use crate::documents::{Document, DocumentError, DocumentStore};
+use crate::probe::Probes;
 use crate::queue::Delivery;
 use crate::store::attempts::AttemptKey;
+use crate::store::dependencies::Dependency;
+use crate::store::downloads::{CopyStage, LastDownload};
 use crate::store::quarantine::{NewRecord, RecordOutcome};
 use crate::store::{Store, StoreError};
 
@@ -16,8 +19,8 @@ use crate::store::{Store, StoreError};
 pub(crate) enum QuarantineOutcome {
     /// The record is committed, possibly by another process.
     Done,
-    /// The quarantine record must include a copy of the document, but the document store is
-    /// temporarily unavailable. Try again when the message is next received.
+    /// The document could not be copied into the record, but a later download may succeed. Try
+    /// again when the message is next received.
     Deferred,
     /// Nothing was quarantined, because all workers have been told to stop. The message stays in
     /// its queue.
@@ -25,6 +28,14 @@ pub(crate) enum QuarantineOutcome {
     /// Nothing was quarantined, because one of the job's failures no longer counts toward the
     /// attempt limit. The job is evaluated again when its message is next received.
     Stale,
+}
+
+/// The result of trying to download a document for its quarantine record.
+enum DocumentCopy {
+    Made(Document),
+    /// The record is written without the document, for this reason.
+    Omitted(String),
+    Deferred,
 }
 
 /// The reason for quarantining a job.
@@ -39,6 +50,8 @@ pub(crate) struct Grounds {
 pub(crate) struct Quarantine<'a> {
     pub(crate) store: &'a Store,
     pub(crate) documents: &'a DocumentStore,
+    /// The health probes, if this process may declare an outage.
+    pub(crate) probes: Option<&'a Probes>,
     pub(crate) limits: config::Quarantine,
 }
 
@@ -47,34 +60,86 @@ const MAX_TRIES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Quarantine<'_> {
-    /// Quarantines a job together with a copy of its document.
+    /// Quarantines a job, together with a copy of its document if that can be read. `receive` is
+    /// the attempt that has stepped back to do this.
     pub(crate) async fn add_job(
         &self,
         delivery: &Delivery,
+        receive: &AttemptKey,
         job: Uuid,
         grounds: Grounds,
         document: &str,
     ) -> Result<QuarantineOutcome, StoreError> {
-        let read = self.documents.read(document).await;
+        let copy = self.copy(receive, job, document).await?;
         let mut record = new_record(delivery, grounds.label, "");
         record.failures = grounds.failures;
-        let read_error;
-        match &read {
-            Ok(document) => {
+        let diagnostics;
+        match &copy {
+            DocumentCopy::Made(document) => {
                 record.content = &document.content;
                 record.media_type = Some(&document.media_type);
             }
-            Err(error @ DocumentError::Rejected(_)) => {
-                read_error = error.to_string();
-                record.diagnostics = &read_error;
+            DocumentCopy::Omitted(reason) => {
+                diagnostics = format!("the document `{document}` was not copied: {reason}");
+                record.diagnostics = &diagnostics;
             }
-            Err(error) => {
-                tracing::warn!(%job, "cannot quarantine the job yet: {error}");
-                return Ok(QuarantineOutcome::Deferred);
-            }
+            DocumentCopy::Deferred => return Ok(QuarantineOutcome::Deferred),
         }
         self.write_with_retry(|| self.store.quarantine_job(job, &record, self.limits))
             .await
+    }
+
+    /// Downloads the document for a record, unless its last download killed the process.
+    async fn copy(
+        &self,
+        receive: &AttemptKey,
+        job: Uuid,
+        document: &str,
+    ) -> Result<DocumentCopy, StoreError> {
+        let store = self.store;
+        let last = store.retry(|| store.last_download(job)).await?;
+        if last == LastDownload::Crashed {
+            let reason = "its last download ended in a crash";
+            return Ok(DocumentCopy::Omitted(reason.into()));
+        }
+        store
+            .retry(|| store.record_copy(receive, CopyStage::Running))
+            .await?;
+        let (stage, copy) = match self.documents.read(document).await {
+            Ok(document) => (CopyStage::Done, DocumentCopy::Made(document)),
+            Err(error) => {
+                tracing::warn!(%job, "cannot copy the document: {error}");
+                self.handle_failed_copy(&error, last).await?
+            }
+        };
+        store.retry(|| store.record_copy(receive, stage)).await?;
+        Ok(copy)
+    }
+
+    /// Decides whether to try a failed download again. An outage is waited out. Any other error gets
+    /// at most one more receive, so that the message does not become a dead letter without a record.
+    async fn handle_failed_copy(
+        &self,
+        error: &DocumentError,
+        last: LastDownload,
+    ) -> Result<(CopyStage, DocumentCopy), StoreError> {
+        let dependency = Dependency::DocumentStore;
+        if let Some(probes) = self.probes
+            && !probes.is_healthy(dependency).await
+        {
+            self.store
+                .retry(|| self.store.declare_outage(dependency))
+                .await?;
+            return Ok((CopyStage::Postponed, DocumentCopy::Deferred));
+        }
+        let may_pass = match error {
+            DocumentError::Unavailable(_) | DocumentError::Throttled(_) => true,
+            DocumentError::Rejected(_) | DocumentError::TooLarge(_) => false,
+        };
+        if may_pass && last != LastDownload::Failed {
+            return Ok((CopyStage::Failed, DocumentCopy::Deferred));
+        }
+        Ok((CopyStage::Failed, DocumentCopy::Omitted(error.to_string())))
     }
 
     /// Quarantines a message that has no known job, and ends `attempt` if there is one.

@@ -97,8 +97,8 @@ impl Reconciler {
         store: Store,
         settings: config::Reconciler,
     ) -> Result<Self, ReconcilerError> {
-        let documents = DocumentStore::new(&settings.document_store_url, settings.document_timeout)
-            .map_err(ReconcilerError::Setting)?;
+        let documents =
+            DocumentStore::new(&settings.documents).map_err(ReconcilerError::Setting)?;
         let queue = Queue::new(&settings.sqs, &settings.dead_letter_url).await;
         let session = store
             .retry(|| store.open_session(settings.lease, 1))
@@ -185,14 +185,14 @@ impl Reconciler {
             Finding::Finished => Some(&mut round.ended),
             Finding::Failed => Some(&mut round.failed),
             Finding::Open => None,
-            Finding::OutcomeUnknown { document } => {
+            Finding::OutcomeUnknown { document, receive } => {
                 let quarantine = self.quarantine();
                 let grounds = Grounds {
                     label: "outcome unknown",
                     failures: 0,
                 };
                 let outcome = quarantine
-                    .add_job(delivery, job, grounds, &document)
+                    .add_job(delivery, &receive, job, grounds, &document)
                     .await?;
                 quarantined_counter(outcome, round)
             }
@@ -228,6 +228,7 @@ impl Reconciler {
         Quarantine {
             store: &self.store,
             documents: &self.documents,
+            probes: None,
             limits: self.settings.quarantine,
         }
     }

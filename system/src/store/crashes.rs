@@ -121,7 +121,7 @@ pub(super) async fn close_dead_attempts(
             in_flight,
         };
         let outcome = crash.outcome();
-        sweep.crash_counted |= outcome.0 == "died";
+        sweep.crash_counted |= outcome.1;
         close_attempt(connection, &other.message_id, other.number, outcome).await?;
     }
     Ok(sweep)

@@ -81,6 +81,9 @@ impl Facts<'_> {
         if self.has_live_owner {
             return Decision::OwnerAlive;
         }
+        if self.has_several_crashes {
+            return Decision::Pause;
+        }
         // A write with an unknown outcome is never repeated, regardless of the failure count.
         if matches!(self.write, Some("intended" | "unknown")) {
             return Decision::Quarantine {
@@ -88,9 +91,6 @@ impl Facts<'_> {
                 document,
                 failures: 0,
             };
-        }
-        if self.has_several_crashes {
-            return Decision::Pause;
         }
         if self.failures >= i64::from(self.limit) {
             if let (Some(dependency), false) = (self.last_dependency, self.probed) {
@@ -248,14 +248,15 @@ async fn apply(
 }
 
 /// Returns whether recent crashes involve enough different jobs to trigger a health check. Ignores
-/// crashes from before the last health check.
+/// crashes from before the last health check. A crash during the external write is included.
 pub(super) async fn has_several_crashes(
     connection: &mut PgConnection,
     thresholds: Thresholds,
 ) -> Result<bool, sqlx::Error> {
     let jobs: i64 = sqlx::query_scalar(
         "select count(distinct job_id) from attempts, fleet
-         where state = 'died' and counted and ended_at > crashes_since
+         where (state = 'died' or (state = 'outcome_unknown' and reason <> 'outcome unknown'))
+           and counted and ended_at > crashes_since
            and ended_at > clock_timestamp() - make_interval(secs => $1)",
     )
     .bind(thresholds.crash_window.as_secs_f64())

@@ -1,7 +1,8 @@
 //! Detects outages of the document store and the external service.
 //!
 //! A dependency is considered down if calls to it fail for several jobs, with no success in
-//! between. Those failures then do not count toward the attempt limit.
+//! between. The status does not matter: an expired credential gives every job a 403, and a gateway
+//! may give every job a 502. Those failures then do not count toward the attempt limit.
 
 use sqlx::PgConnection;
 

@@ -12,6 +12,7 @@ mod crashes;
 mod deadline;
 pub(crate) mod decision;
 pub(crate) mod dependencies;
+pub(crate) mod downloads;
 pub(crate) mod external;
 pub(crate) mod fleet;
 pub(crate) mod incarnations;
@@ -213,9 +214,12 @@ fn is_invalid_certificate(error: &std::io::Error) -> bool {
 /// - 25: invalid transaction state, such as a read-only server or an idle timeout
 /// - 40: transaction rollback
 /// - 53: insufficient resources
+/// - 55: object not in prerequisite state, such as a lock timeout
 /// - 57: operator intervention
+/// - 58: system error, such as a failed disk
+/// - XX000: internal error, which connection poolers also use for their own failures
 fn is_transient_code(code: &str) -> bool {
-    ["08", "25", "40", "53", "57"]
+    ["08", "25", "40", "53", "55", "57", "58", "XX000"]
         .iter()
         .any(|class| code.starts_with(class))
 }
@@ -244,7 +248,9 @@ mod tests {
 
     #[test]
     fn classifies_sqlstate_codes() {
-        for code in ["08006", "25006", "25P03", "40001", "53300", "57P03"] {
+        for code in [
+            "08006", "25006", "25P03", "40001", "53300", "55P03", "57P03", "58030", "XX000",
+        ] {
             assert!(is_transient_code(code), "{code}");
         }
         for code in ["22021", "23505", "28P01", "42P01"] {

@@ -29,7 +29,7 @@ pub(crate) struct NewRecord<'a> {
     pub(crate) label: &'static str,
     /// The body of the queue message.
     pub(crate) body: &'a [u8],
-    /// The exact bytes of the document, or the message body for a message without a job.
+    /// The exact bytes of the document, or the message body if there is no copy of a document.
     pub(crate) content: &'a [u8],
     pub(crate) media_type: Option<&'a str>,
     pub(crate) diagnostics: &'a str,
@@ -71,7 +71,7 @@ impl Store {
                 transaction.rollback().await?;
                 return Ok(RecordOutcome::Stale);
             }
-            if let Some(reason) = reason_to_stop(&mut transaction, record.label, limits).await? {
+            if let Some(reason) = reason_to_stop(&mut transaction, limits).await? {
                 stop(&mut transaction, reason).await?;
                 transaction.commit().await?;
                 return Ok(RecordOutcome::Stopped);
@@ -120,7 +120,14 @@ impl Store {
     ) -> Result<RecordOutcome, StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            if let Some(reason) = reason_to_stop(&mut transaction, record.label, limits).await? {
+            // The limits apply only to new records. A message comes back if its delete was lost.
+            let is_new: bool = sqlx::query_scalar(
+                "select not exists (select 1 from quarantine where message_id = $1 and job_id is null)",
+            )
+            .bind(record.message_id)
+            .fetch_one(&mut *transaction)
+            .await?;
+            if is_new && let Some(reason) = reason_to_stop(&mut transaction, limits).await? {
                 stop(&mut transaction, reason).await?;
                 transaction.commit().await?;
                 return Ok(RecordOutcome::Stopped);
@@ -168,7 +175,6 @@ impl Store {
 /// exceed a limit.
 async fn reason_to_stop(
     connection: &mut PgConnection,
-    label: &str,
     limits: config::Quarantine,
 ) -> Result<Option<&'static str>, sqlx::Error> {
     let stopped: bool =
@@ -178,47 +184,46 @@ async fn reason_to_stop(
     if stopped {
         return Ok(Some("stopped"));
     }
-    let (open, finished, exhausted): (i64, i64, i64) = sqlx::query_as(
+    let (open, finished, quarantined): (i64, i64, i64) = sqlx::query_as(
         "select (select count(*) from quarantine
                  where resolution is distinct from 'done' and replayed_at is null),
                 count(*),
-                count(*) filter (where state = 'quarantined' and label in ('attempt limit', 'timed out'))
-         from (select j.state, j.label from jobs j, fleet f
-               where j.ended_at > f.brake_since order by j.ended_at desc limit 50) recent",
+                count(*) filter (where state = 'quarantined')
+         from (select e.state, e.label
+               from (select state, label, ended_at from jobs
+                     union all
+                     select 'quarantined', label, quarantined_at from quarantine where job_id is null) e
+               where e.ended_at > (select brake_since from fleet)
+               order by e.ended_at desc limit 50) recent",
     )
     .fetch_one(connection)
     .await?;
     let usage = Usage {
         open,
         finished,
-        exhausted,
+        quarantined,
     };
-    Ok(usage.reason_to_stop(label, limits))
+    Ok(usage.reason_to_stop(limits))
 }
 
 /// The counts that are compared with the quarantine limits.
 struct Usage {
     /// The number of records that have been neither replayed nor resolved as done.
     open: i64,
-    /// The number of recently finished jobs, at most 50.
+    /// The number of recently finished jobs and messages without a job, at most 50.
     finished: i64,
-    /// How many of the `finished` jobs were quarantined with the label `attempt limit` or `timed
-    /// out`.
-    exhausted: i64,
+    /// How many of the `finished` were quarantined, with any label.
+    quarantined: i64,
 }
 
 impl Usage {
-    /// Returns the limit that prevents adding a record with `label`, if there is one.
-    fn reason_to_stop(&self, label: &str, limits: config::Quarantine) -> Option<&'static str> {
+    /// Returns the limit that prevents adding a record, if there is one.
+    fn reason_to_stop(&self, limits: config::Quarantine) -> Option<&'static str> {
         if self.open >= i64::from(limits.quarantine_capacity) {
             return Some("quarantine full");
         }
         let share = i64::from(limits.quarantine_share);
-        let brake_applies = matches!(label, "timed out" | "attempt limit");
-        if brake_applies
-            && self.finished >= MIN_SAMPLE_SIZE
-            && self.exhausted * 100 > share * self.finished
-        {
+        if self.finished >= MIN_SAMPLE_SIZE && self.quarantined * 100 > share * self.finished {
             return Some("quarantine rate too high");
         }
         None
@@ -234,51 +239,35 @@ mod tests {
         quarantine_share: 20,
     };
 
-    fn usage(open: i64, finished: i64, exhausted: i64) -> Usage {
+    fn usage(open: i64, finished: i64, quarantined: i64) -> Usage {
         Usage {
             open,
             finished,
-            exhausted,
+            quarantined,
         }
     }
 
     #[test]
-    fn full_quarantine_stops_for_any_label() {
-        for label in ["attempt limit", "outcome unknown", "undecodable"] {
-            let reason = usage(100, 0, 0).reason_to_stop(label, LIMITS);
-            assert_eq!(reason, Some("quarantine full"));
-        }
+    fn full_quarantine_stops() {
+        assert_eq!(usage(99, 0, 0).reason_to_stop(LIMITS), None);
+        let reason = usage(100, 0, 0).reason_to_stop(LIMITS);
+        assert_eq!(reason, Some("quarantine full"));
     }
 
     #[test]
     fn brake_requires_ten_jobs_and_rate_above_threshold() {
-        assert_eq!(usage(9, 9, 9).reason_to_stop("attempt limit", LIMITS), None);
-        assert_eq!(
-            usage(2, 10, 2).reason_to_stop("attempt limit", LIMITS),
-            None
-        );
-        assert!(
-            usage(3, 10, 3)
-                .reason_to_stop("timed out", LIMITS)
-                .is_some()
-        );
-        assert!(
-            usage(10, 10, 10)
-                .reason_to_stop("attempt limit", LIMITS)
-                .is_some()
-        );
+        assert_eq!(usage(9, 9, 9).reason_to_stop(LIMITS), None);
+        assert_eq!(usage(2, 10, 2).reason_to_stop(LIMITS), None);
+        assert!(usage(3, 10, 3).reason_to_stop(LIMITS).is_some());
+        assert!(usage(10, 10, 10).reason_to_stop(LIMITS).is_some());
     }
 
     #[test]
-    fn brake_ignores_unknown_outcomes_and_can_be_disabled() {
-        assert_eq!(
-            usage(9, 50, 50).reason_to_stop("outcome unknown", LIMITS),
-            None
-        );
+    fn brake_can_be_disabled() {
         let off = config::Quarantine {
             quarantine_share: 100,
             ..LIMITS
         };
-        assert_eq!(usage(9, 50, 50).reason_to_stop("attempt limit", off), None);
+        assert_eq!(usage(9, 50, 50).reason_to_stop(off), None);
     }
 }

@@ -3,6 +3,7 @@
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use super::attempts::AttemptKey;
 use super::crashes::{close_dead_attempts, link_attempts_to_job};
 use super::{Context, Store, StoreError};
 use crate::queue::Delivery;
@@ -20,6 +21,8 @@ pub(crate) enum Finding {
     OutcomeUnknown {
         /// The document's name in the document store.
         document: String,
+        /// The row for this receive, which records the progress of the document's copy.
+        receive: AttemptKey,
     },
     /// The job does not exist.
     NoJob,
@@ -77,10 +80,35 @@ async fn reconcile(
     .fetch_one(&mut *connection)
     .await?;
     if unknown {
-        return Ok(Finding::OutcomeUnknown { document });
+        let receive = record_receive(connection, delivery, job, series, observer).await?;
+        return Ok(Finding::OutcomeUnknown { document, receive });
     }
     mark_failed(connection, delivery, job, series).await?;
     Ok(Finding::Failed)
+}
+
+/// Records the receive of a dead letter as an attempt that has stepped back to quarantine its job.
+async fn record_receive(
+    connection: &mut PgConnection,
+    delivery: &Delivery,
+    job: Uuid,
+    series: i32,
+    observer: Uuid,
+) -> Result<AttemptKey, sqlx::Error> {
+    let number = sqlx::query_scalar(
+        "insert into attempts (message_id, number, delivery, incarnation, job_id, series, state, reason, ended_at)
+         select $1, coalesce(max(number), 0) + 1, $2, $3, $4, $5, 'stepped_back', 'quarantine', clock_timestamp()
+         from attempts where message_id = $1 returning number",
+    )
+    .bind(&delivery.message_id)
+    .bind(Uuid::now_v7())
+    .bind(observer)
+    .bind(job)
+    .bind(series)
+    .fetch_one(connection)
+    .await?;
+    let message_id = delivery.message_id.clone();
+    Ok(AttemptKey { message_id, number })
 }
 
 async fn mark_failed(

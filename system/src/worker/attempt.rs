@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Worker;
-use super::handler::Disposition;
+use super::handler::{Disposition, MAX_BACKOFF};
 use crate::documents::DocumentError;
 use crate::external::WriteOutcome;
 use crate::extract::extract;
@@ -32,13 +32,14 @@ enum Abort {
     /// The attempt failed or was stopped.
     Ended(AttemptOutcome),
     /// A call to a dependency failed, possibly because of an outage.
-    Dependency(Dependency, AttemptOutcome),
-    /// The outcome of the external write is unknown.
-    Unknown {
-        reason: String,
-        /// Whether the request got no response at all, which may indicate an outage.
-        no_response: bool,
+    Dependency {
+        dependency: Dependency,
+        outcome: AttemptOutcome,
+        /// The delay that the dependency has asked for, or zero.
+        retry_after: Duration,
     },
+    /// The outcome of the external write is unknown, for this reason.
+    Unknown(String),
     /// Another process closed the attempt, so it must not continue.
     Superseded,
 }
@@ -77,22 +78,20 @@ impl Worker {
                 };
                 Ok(Disposition::Release(after))
             }
-            Abort::Dependency(dependency, outcome) => {
+            Abort::Dependency {
+                dependency,
+                outcome,
+                retry_after,
+            } => {
                 tracing::warn!(job = %work.job, "{}: {}", outcome.reason, outcome.diagnostics);
-                let blame = self
-                    .record_failure(attempt, dependency, Some(&outcome))
+                self.record_failure(attempt, dependency, Some(&outcome))
                     .await?;
-                let after = if blame == Blame::Outage {
-                    Duration::ZERO
-                } else {
-                    self.backoff(attempt)
-                };
+                // Back off in an outage too. If the health probe misses it, each pause is short, and
+                // the message would soon use up the receives that the redrive policy allows.
+                let after = self.backoff(attempt).max(retry_after.min(MAX_BACKOFF));
                 Ok(Disposition::Release(after))
             }
-            Abort::Unknown {
-                reason,
-                no_response,
-            } => {
+            Abort::Unknown(reason) => {
                 tracing::warn!(job = %work.job, "outcome unknown: {reason}");
                 self.store
                     .retry(|| {
@@ -100,10 +99,8 @@ impl Worker {
                             .record_unknown_outcome(attempt, work.job, &reason)
                     })
                     .await?;
-                if no_response {
-                    self.record_failure(attempt, Dependency::ExternalService, None)
-                        .await?;
-                }
+                self.record_failure(attempt, Dependency::ExternalService, None)
+                    .await?;
                 Ok(Disposition::Release(Duration::ZERO))
             }
             Abort::Superseded => {
@@ -124,7 +121,7 @@ impl Worker {
         attempt: &AttemptKey,
         dependency: Dependency,
         outcome: Option<&AttemptOutcome>,
-    ) -> Result<Blame, StoreError> {
+    ) -> Result<(), StoreError> {
         let is_down = !self.probes.is_healthy(dependency).await;
         let threshold = self.settings.outage_after;
         let store = &self.store;
@@ -136,7 +133,7 @@ impl Worker {
         if blame == Blame::Outage {
             tracing::warn!("outage of the {}: the fleet is paused", dependency.name());
         }
-        Ok(blame)
+        Ok(())
     }
 
     async fn run(&self, work: &Work<'_>) -> StepResult<()> {
@@ -167,18 +164,18 @@ impl Worker {
             Ok(document) => document,
             Err(error) => {
                 let detail = error.to_string();
+                let store = Dependency::DocumentStore;
                 let abort = match error {
-                    DocumentError::Unavailable(_) => Abort::Dependency(
-                        Dependency::DocumentStore,
-                        outcome("failed", true, "dependency: document store", &detail),
-                    ),
-                    DocumentError::Throttled => Abort::Ended(outcome(
-                        "failed",
-                        false,
-                        "throttled: document store",
-                        &detail,
-                    )),
-                    DocumentError::Rejected(_) => failed("document read rejected", &detail),
+                    DocumentError::Unavailable(_) => {
+                        call_failed(store, "dependency: document store", &detail)
+                    }
+                    DocumentError::Throttled(delay) => {
+                        throttled(store, "throttled: document store", &detail, delay)
+                    }
+                    DocumentError::Rejected(_) => {
+                        call_failed(store, "document read rejected", &detail)
+                    }
+                    DocumentError::TooLarge(_) => failed("document too large", &detail),
                 };
                 return Ok(Err(abort));
             }
@@ -214,18 +211,9 @@ impl Worker {
         let (known, detail) = match &response {
             WriteOutcome::Performed(detail) => (KnownOutcome::Performed, detail),
             WriteOutcome::NotPerformed(detail)
-            | WriteOutcome::Throttled(detail)
+            | WriteOutcome::Throttled(detail, _)
             | WriteOutcome::Rejected(detail) => (KnownOutcome::NotPerformed, detail),
-            WriteOutcome::Unknown {
-                reason,
-                no_response,
-            } => {
-                let (reason, no_response) = (reason.clone(), *no_response);
-                return Ok(Err(Abort::Unknown {
-                    reason,
-                    no_response,
-                }));
-            }
+            WriteOutcome::Unknown(reason) => return Ok(Err(Abort::Unknown(reason.clone()))),
         };
         let recorded = self
             .step(|| self.store.record_response(attempt, job, known, detail))
@@ -237,21 +225,26 @@ impl Worker {
                 .await?;
             return Ok(Err(abort));
         }
+        let service = Dependency::ExternalService;
         Ok(match response {
             WriteOutcome::Performed(_) => Ok(()),
-            WriteOutcome::Throttled(detail) => Err(Abort::Ended(outcome(
-                "failed",
-                false,
+            WriteOutcome::Throttled(detail, delay) => Err(throttled(
+                service,
                 "throttled: external service",
                 &detail,
-            ))),
-            WriteOutcome::NotPerformed(detail) => Err(Abort::Dependency(
-                Dependency::ExternalService,
-                outcome("failed", true, "dependency: external service", &detail),
+                delay,
             )),
-            WriteOutcome::Rejected(detail) | WriteOutcome::Unknown { reason: detail, .. } => {
-                Err(failed("rejected by the external service", &detail))
-            }
+            WriteOutcome::NotPerformed(detail) => Err(call_failed(
+                service,
+                "dependency: external service",
+                &detail,
+            )),
+            WriteOutcome::Rejected(detail) => Err(call_failed(
+                service,
+                "rejected by the external service",
+                &detail,
+            )),
+            WriteOutcome::Unknown(reason) => Err(Abort::Unknown(reason)),
         })
     }
 
@@ -283,6 +276,29 @@ impl Worker {
 
 fn failed(reason: &'static str, diagnostics: &str) -> Abort {
     Abort::Ended(outcome("failed", true, reason, diagnostics))
+}
+
+/// A failed call, which counts unless it turns out to be part of an outage.
+fn call_failed(dependency: Dependency, reason: &'static str, diagnostics: &str) -> Abort {
+    Abort::Dependency {
+        dependency,
+        outcome: outcome("failed", true, reason, diagnostics),
+        retry_after: Duration::ZERO,
+    }
+}
+
+/// A rate-limited call, which never counts.
+fn throttled(
+    dependency: Dependency,
+    reason: &'static str,
+    diagnostics: &str,
+    retry_after: Duration,
+) -> Abort {
+    Abort::Dependency {
+        dependency,
+        outcome: outcome("failed", false, reason, diagnostics),
+        retry_after,
+    }
 }
 
 fn outcome(

@@ -16,7 +16,7 @@ use crate::store::attempts::AttemptKey;
 use crate::store::decision::{Decision, Thresholds};
 use crate::store::undecoded::DecodeCheck;
 
-const MAX_BACKOFF: Duration = Duration::from_mins(15);
+pub(super) const MAX_BACKOFF: Duration = Duration::from_mins(15);
 
 /// The action to take on a queue message after handling it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Worker {
                     let grounds = Grounds { label, failures };
                     let outcome = self
                         .quarantine()
-                        .add_job(delivery, job, grounds, &document)
+                        .add_job(delivery, attempt, job, grounds, &document)
                         .await?;
                     self.advance_trial().await?;
                     Ok(self.disposition_for(outcome, attempt))
@@ -216,6 +216,7 @@ impl Worker {
         Quarantine {
             store: &self.store,
             documents: &self.documents,
+            probes: Some(&self.probes),
             limits: self.settings.quarantine,
         }
     }

@@ -68,8 +68,7 @@ struct Worker {
 /// Runs until SIGTERM.
 pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
     let stop = shutdown::listen()?;
-    let documents = DocumentStore::new(&settings.document_store_url, settings.document_timeout)
-        .map_err(WorkerError::Setting)?;
+    let documents = DocumentStore::new(&settings.documents).map_err(WorkerError::Setting)?;
     let external = ExternalService::new(
         &settings.external_url,
         settings.external_timeout,
@@ -78,7 +77,7 @@ pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
     )
     .map_err(WorkerError::Setting)?;
     let probes = Probes::new(
-        &settings.document_store_url,
+        &settings.documents.document_store_url,
         &settings.external_url,
         &settings.probe_path,
         settings.probe_timeout,
