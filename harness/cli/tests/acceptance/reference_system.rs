@@ -161,15 +161,23 @@ fn copy_builds_by_itself() {
     let profiles = context.path().join("profiles.toml");
     let start = workspace.find("[profile.dev]").unwrap();
     fs::write(&profiles, &workspace[start..]).unwrap();
-    let built = Command::new(env!("CARGO"))
-        .args(["build", "--quiet", "--locked", "--config"])
-        .arg(&profiles)
-        .env("CARGO_BUILD_BUILD_DIR", repository().join("target"))
-        .env("CARGO_TARGET_DIR", project.path().join("target"))
-        .current_dir(context.path())
-        .output()
-        .unwrap();
-    assert!(built.status.success(), "{}", output_text(&built));
+    let cargo = |arguments: &[&str]| {
+        let output = Command::new(env!("CARGO"))
+            .args(arguments)
+            .args(["--quiet", "--locked", "--config"])
+            .arg(&profiles)
+            .env("CARGO_BUILD_BUILD_DIR", repository().join("target"))
+            .env("CARGO_TARGET_DIR", project.path().join("target"))
+            .current_dir(context.path())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", output_text(&output));
+    };
+    cargo(&["build"]);
+    // The unit tests read the sample documents.
+    let features = project.path().join("features");
+    symlink(features, context.path().join("features")).unwrap();
+    cargo(&["test", "--lib"]);
 
     let manifest = project.path().join("rehearsal.yaml");
     let text = fs::read_to_string(&manifest).unwrap();
