@@ -12,6 +12,19 @@ def saved(directory, label):
     return sorted(directory.glob(f"recordings/{label}.*.json.gz"))
 
 
+def is_merge(run):
+    """Returns whether `rehearse merge` has written the directory `run`."""
+    return (run / "options.json").exists() and not (run / "shard.json").exists()
+
+
+def decompress(content):
+    """Returns the text of a journal, unless it is cut off."""
+    try:
+        return gzip.decompress(content).decode()
+    except EOFError:
+        return None
+
+
 class Collector:
     """Takes the recordings out of a copy of a case, before a later command can delete them."""
 
@@ -29,9 +42,11 @@ class Collector:
         for path in sorted(paths, key=lambda path: path.stat().st_mtime_ns):
             content = path.read_bytes()
             # The gate repeats a few tests there, which is no exploration of its own.
-            if content not in self.seen and path.parent.name.partition("-")[0] != "repeat":
+            # Neither is a merge, or a journal that a full disk has cut off.
+            is_own_run = path.parent.name.partition("-")[0] != "repeat" and not is_merge(path.parent)
+            if content not in self.seen and is_own_run and (text := decompress(content)):
                 self.seen.add(content)
-                self.texts.append(self.make_portable(gzip.decompress(content).decode()))
+                self.texts.append(self.make_portable(text))
                 self.endings.append(ROLLOUT if path.name == ROLLOUT else "json.gz")
                 report = path.with_name("report.txt")
                 self.reports.append(self.make_portable(report.read_text()) if report.exists() else None)
@@ -49,7 +64,8 @@ class Collector:
             path = directory / f"recordings/{label}.{number:02}.{ending}"
             path.parent.mkdir(exist_ok=True)
             if self.is_third_party:
-                text = json.dumps(json.loads(text, object_hook=without_foreign_text), separators=(",", ":"))
+                records = (json.loads(line, object_hook=without_foreign_text) for line in text.split("\n") if line)
+                text = "".join(json.dumps(record, separators=(",", ":")) + "\n" for record in records)
             path.write_bytes(gzip.compress(text.encode(), mtime=0))
         return saved(directory, label)
 

@@ -256,6 +256,11 @@ impl Redactor {
         self.read().names.get(&source).cloned().unwrap_or_default()
     }
 
+    /// Returns a number that grows whenever a further text is masked.
+    pub fn count_secrets(&self) -> usize {
+        self.read().patterns.len()
+    }
+
     /// Returns whether any column, header or JSON member has been declared as sensitive.
     pub fn has_digests(&self) -> bool {
         let state = self.read();

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -10,26 +11,30 @@ use std::time::{Duration, Instant};
 use rehearsal_engine::rehearsal::{Environment, RehearsalError};
 use rehearsal_run::{Interrupt, Slot};
 use rehearsal_verdict::behavior::Behavior;
+use rehearsal_verdict::journal::carry_over;
 use rehearsal_verdict::model::point::Load;
 use rehearsal_verdict::model::reuse::{Kind, Reuse};
 use rehearsal_verdict::plan::selection;
 use rehearsal_verdict::{
-    Analysis, Effort, Missing, Outcome, Recording, Request, TestCase, TestPlan,
-    add_concurrent_runs, analyze, findings,
+    Analysis, Effort, Journal, Mark, Missing, Outcome, Recording, Request, TestCase, TestKey,
+    TestPlan, add_concurrent_runs, analyze, findings, judge_tests,
 };
 
 use crate::error::ExploreError;
 use crate::exploration::Exploration;
 use crate::observe::control::loads;
-use crate::observe::recorder::{FirstRuns, Recorder, SavedRecording, run_first_controls, run_jobs};
+use crate::observe::recorder::{FirstRuns, Recorder, SavedJournal, run_first_controls, run_jobs};
 use crate::recheck;
-use crate::results::{OutcomeLog, Outcomes, save_recording};
+use crate::results::{OutcomeLog, copy_histories};
 use crate::run::pool::Pool;
 use crate::run::tester::{Tested, Tester, run_concurrent};
 use crate::run::trial::{Inspection, Suspicion};
-use crate::saved::{self, Results, Saved};
+use crate::saved::{self, Earlier, Saved};
+use crate::store::Store;
 use crate::system::clock::now;
 use crate::system::deployment::Context;
+
+type Outcomes = BTreeMap<TestKey, Outcome>;
 
 /// A progress event.
 #[derive(Debug)]
@@ -50,7 +55,7 @@ pub enum Progress<'a> {
         selected: usize,
         /// How many of those have a saved result.
         reused: usize,
-        /// How many of those have a result in the run that is being resumed.
+        /// How many of those have a result in a resumed run, whose inputs were not checked.
         done: usize,
         /// The duration of the control runs.
         duration: Duration,
@@ -80,116 +85,166 @@ pub enum Progress<'a> {
     Inspecting(&'a Inspection),
 }
 
-/// Runs the controls and then the tests. `environment` must already be running. The tests in
-/// `done` are from a run that is being resumed, and do not run again.
+/// Runs the controls and then the tests. `environment` must already be running. The tests in the saved
+/// results do not run again, and neither do those in the journal of a `resumed` run.
 ///
 /// # Errors
 /// See [`ExploreError`].
 pub fn explore(
     environment: &Arc<Environment>,
     request: &Request,
-    done: &Outcomes,
+    resumed: Option<Journal>,
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
     let watched = Arc::clone(environment);
     let interrupt = &interrupt.or_when(move || watched.check_disks().is_err());
-    let exploration = run(environment, request, done, interrupt, on_progress);
+    let exploration = run(environment, request, resumed, interrupt, on_progress);
     environment.check_disks().map_err(RehearsalError::from)?;
     exploration.map_err(|error| error.after_refused_writes(&environment.file_access()))
+}
+
+/// The results that a run starts from.
+#[derive(Default)]
+struct Start {
+    saved: Option<Saved>,
+    earlier: Option<Earlier<SavedJournal>>,
+    /// The batches of a resumed run that the saved results lack. Only the user vouches for their inputs.
+    resumed: Vec<Recording>,
+    /// The directories that have the histories of those results.
+    directories: Vec<PathBuf>,
+}
+
+impl Start {
+    fn find(
+        environment: &Arc<Environment>,
+        request: &Request,
+        resumed: Option<Journal>,
+        on_progress: &mut dyn FnMut(Progress<'_>),
+    ) -> Self {
+        let saved =
+            saved::is_allowed(request).then(|| Saved::open(environment, "explore", request));
+        let report = |error: &_| on_progress(Progress::NotSaved(error));
+        let mut saved = saved.and_then(|saved| saved.inspect_err(report).ok()?);
+        let earlier = saved.as_mut().and_then(|saved| {
+            let loads = loads(environment.manifest(), request).into_iter();
+            let loaded = saved.load(&loads.map(|load| load.kind).collect(), SavedJournal::parse);
+            let warn = |error: &_| on_progress(Progress::UnusableCache(error));
+            loaded.inspect_err(warn).ok()?
+        });
+        let is_unsaved = |journal: &Journal| {
+            let run = &journal.newest.request.directory;
+            journal.batches().any(|batch| !batch.tests.is_empty())
+                && !saved.as_ref().is_some_and(|saved| saved.has_run(run))
+        };
+        let Some(mut journal) = resumed.filter(is_unsaved) else {
+            return Self {
+                directories: saved
+                    .as_ref()
+                    .map_or_default(|saved| saved.directories().into()),
+                saved,
+                earlier,
+                resumed: Vec::new(),
+            };
+        };
+        let directories = vec![journal.newest.request.directory.clone()];
+        journal.set_directory(&request.directory);
+        Self {
+            resumed: journal.into_batches(),
+            directories,
+            ..Self::default()
+        }
+    }
 }
 
 fn run(
     environment: &Arc<Environment>,
     request: &Request,
-    done: &Outcomes,
+    resumed: Option<Journal>,
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
     let started = now();
-    // A resumed run lacks the recordings of its earlier tests.
-    let may_save = saved::is_allowed(request) && done.is_empty();
-    let saved = may_save.then(|| Saved::open(environment, "explore", request));
-    let report = |error: &_| on_progress(Progress::NotSaved(error));
-    let mut saved = saved.and_then(|saved| saved.inspect_err(report).ok()?);
-    let mut earlier = saved.as_mut().and_then(|saved| {
-        let loads = loads(environment.manifest(), request).into_iter();
-        let loaded = saved.load(
-            &loads.map(|load| load.kind).collect(),
-            SavedRecording::parse,
-        );
-        let warn = |error: &_| on_progress(Progress::UnusableCache(error));
-        loaded.inspect_err(warn).ok()?
-    });
+    let Start {
+        saved,
+        mut earlier,
+        mut resumed,
+        directories,
+    } = Start::find(environment, request, resumed, on_progress);
     if let Some((saved, earlier)) = saved.as_ref().zip(earlier.as_mut())
-        && !earlier.reuse.kinds.is_empty()
+        && !earlier.reuse.valid_kinds().is_empty()
     {
         on_progress(Progress::Recheck);
         recheck::check_reuse(environment, request, saved, earlier, interrupt)?;
     }
-    let (mut recording, prepared) = loop {
+    let (mut recording, batches, done, prepared) = loop {
         let reuse = earlier.as_ref().map(|earlier| &earlier.reuse);
         on_progress(Progress::Controls(
             reuse.filter(|_| request.job_names.is_empty()),
         ));
-        let (context, first) = run_first_controls(
+        let (context, mut first) = run_first_controls(
             environment,
             request,
             saved.as_ref().map(|saved| &saved.logs),
             earlier.as_ref(),
             interrupt,
         )?;
+        let mut batches = std::mem::take(&mut first.batches);
+        batches.append(&mut resumed);
+        let done = carry_over(&mut batches, environment.manifest()).into_iter();
+        let done: Outcomes = done.map(|outcome| (outcome.test.key(), outcome)).collect();
+        let kept = batches.iter().flat_map(|batch| &batch.tests);
+        for run in kept.flat_map(|recorded| &recorded.first.run) {
+            first.recording.file_access.extend(run.file_access.clone());
+        }
         let (recording, prepared) = prepare(context, first, interrupt);
         // Kinds share the tests of common code, so a change to one kind can move tests to another.
         let lacking = prepared
             .iter()
-            .flat_map(|(_, plan)| lacking_kinds(plan, &recording));
+            .flat_map(|(_, plan)| lacking_kinds(plan, &recording, &done));
         let lacking: BTreeSet<Kind> = lacking.collect();
         let Some(earlier) = earlier.as_mut().filter(|_| !lacking.is_empty()) else {
-            break (recording, prepared);
+            break (recording, batches, done, prepared);
         };
         for kind in lacking {
-            let cause = "the plan now has further tests for them".to_owned();
-            earlier.reuse.rerun(&kind, cause);
+            earlier.reuse.kinds.remove(&kind);
+            earlier.reuse.resumed.insert(kind);
         }
     };
-    let exploration = prepared.and_then(|(recorder, plan)| {
-        let planned = Planned {
-            plan,
-            control_time: now() - started,
-        };
-        test(
-            &recorder,
-            &mut recording,
-            planned,
-            done,
-            interrupt,
-            on_progress,
-        )
-    });
-    // Control runs that allow no test may do so under another `explore.ignore`.
-    if matches!(exploration, Ok(_) | Err(ExploreError::Judge(_))) {
-        save_recording(&recording)?;
-    }
-    if let (Some(saved), Ok(Exploration { plan, outcomes, .. })) = (saved, &exploration) {
-        saved.restore_files(outcomes, &request.directory);
-        let failed = outcomes.iter().filter(|outcome| outcome.mark.is_failure());
-        let results = Results {
-            json: recording.to_json(),
-            reused: &recording.reuse.kinds,
-            incomplete: saved::incomplete_kinds(plan, outcomes, request),
-            histories: failed
-                .filter_map(|outcome| outcome.history.as_deref())
-                .collect(),
-        };
-        if !interrupt.is_raised()
-            && environment.check_disks().is_ok()
-            && let Err(error) = saved.save(&results)
-        {
-            on_progress(Progress::NotSaved(&error));
+    let (recorder, plan) = match prepared {
+        Ok(prepared) => prepared,
+        // Control runs that allow no test may do so under another `explore.ignore`.
+        Err(error @ ExploreError::Judge(_)) => {
+            Store::create(&batches, &recording, None)?;
+            return Err(error);
+        }
+        Err(error) => return Err(error),
+    };
+    // A full disk may have spoiled the control runs.
+    environment.check_disks().map_err(RehearsalError::from)?;
+    for batch in batches.iter().chain([&recording]) {
+        for from in &directories {
+            // The verdict does not depend on these files, and the report says if one is missing.
+            let _ = copy_histories(batch, from, &request.directory);
         }
     }
-    exploration
+    let mut store = Store::create(&batches, &recording, saved)?;
+    drop((batches, earlier));
+    let planned = Planned {
+        plan,
+        done,
+        control_time: now() - started,
+    };
+    let (kept, progress) = ((&mut recording, &mut store), &mut *on_progress);
+    let exploration = test(&recorder, kept, planned, interrupt, progress);
+    let is_sound = environment.check_disks().is_ok();
+    let ended = store.end(&recording, is_sound);
+    let exploration = exploration?;
+    ended?;
+    if is_sound && let Err(error) = store.save(&recording, &exploration) {
+        on_progress(Progress::NotSaved(&error));
+    }
+    Ok(exploration)
 }
 
 /// Plans the tests. The recording is worth saving even if the control runs allow none.
@@ -202,6 +257,7 @@ fn prepare(
         mut recording,
         baseline,
         afterward,
+        ..
     } = first;
     let prepare = || {
         let mut behavior = Behavior::new(context.manifest(), &recording, baseline?)?;
@@ -231,7 +287,7 @@ fn record_concurrent_runs(
         .unzip();
     recording
         .concurrent
-        .extend(runs.into_iter().map(|run| (load.clone(), run)));
+        .extend(runs.into_iter().map(|run| (load.clone(), Arc::new(run))));
     let only = Arc::get_mut(recorder).expect("both jobs have returned, and dropped their clones");
     let traces = judgments
         .into_iter()
@@ -241,33 +297,40 @@ fn record_concurrent_runs(
     Ok(())
 }
 
-/// Returns the tests of this shard that `recording` lacks.
-fn unrecorded<'p>(plan: &'p TestPlan, recording: &Recording) -> Vec<&'p TestCase> {
+/// Returns whether an earlier batch has a verdict for `test`.
+fn is_settled(test: &TestCase, done: &Outcomes) -> bool {
+    let outcome = done.get(&test.key());
+    outcome.is_some_and(|outcome| outcome.mark != Mark::Inconclusive)
+}
+
+/// Returns the tests of this shard that are neither in `recording` nor settled.
+fn unrecorded<'p>(plan: &'p TestPlan, recording: &Recording, done: &Outcomes) -> Vec<&'p TestCase> {
     let recorded = recording.tests.iter();
     let recorded: BTreeSet<_> = recorded.map(|recorded| recorded.test.key()).collect();
     let mut tests = plan.for_shard(recording.request.shard);
-    tests.retain(|test| !recorded.contains(&test.key()));
+    tests.retain(|test| !recorded.contains(&test.key()) && !is_settled(test, done));
     tests
 }
 
 /// Returns the reused kinds that have a test without a saved result.
-fn lacking_kinds(plan: &TestPlan, recording: &Recording) -> Vec<Kind> {
-    let tests = unrecorded(plan, recording).into_iter();
+fn lacking_kinds(plan: &TestPlan, recording: &Recording, done: &Outcomes) -> Vec<Kind> {
+    let tests = unrecorded(plan, recording, done).into_iter();
     let lacking = tests.filter(|test| recording.reuse.covers(&test.load()));
     lacking.map(|test| test.kind.clone()).collect()
 }
 
 struct Planned {
     plan: TestPlan,
+    /// The outcomes of the earlier batches.
+    done: Outcomes,
     control_time: Duration,
 }
 
-/// Runs the tests that the recording lacks, and judges the recording.
+/// Runs the tests that the journal lacks, and judges it.
 fn test(
     recorder: &Arc<Recorder>,
-    recording: &mut Recording,
+    (recording, store): (&mut Recording, &mut Store),
     planned: Planned,
-    done: &Outcomes,
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
@@ -276,26 +339,26 @@ fn test(
     } = &**recorder;
     let request = &context.request;
     let Planned {
-        mut plan,
+        plan,
+        done,
         control_time,
     } = planned;
-    let singles: Vec<TestCase> = unrecorded(&plan, recording).into_iter().cloned().collect();
+    let singles = unrecorded(&plan, recording, &done).into_iter();
+    let singles: Vec<TestCase> = singles.cloned().collect();
     let loads = behavior.baseline.workloads.keys();
     let controlled = loads.filter(|load| !behavior.reuse.covers(load)).count();
-    let resumed = singles
-        .iter()
-        .filter(|test| done.contains_key(&test.key()))
-        .count();
+    let selected = plan.for_shard(request.shard);
+    let settled = selected.len() - singles.len();
+    let is_checked = !behavior.reuse.valid_kinds().is_empty();
     on_progress(Progress::Planned {
         plan: &plan,
-        selected: plan.for_shard(request.shard).len(),
-        reused: plan.for_shard(request.shard).len() - singles.len(),
-        done: resumed,
+        selected: selected.len(),
+        reused: if is_checked { settled } else { 0 },
+        done: if is_checked { 0 } else { settled },
         duration: control_time,
         // A test costs about as much as a control run. There are two of those for each workload, and
         // two without work.
-        estimate: control_time.saturating_mul(count(singles.len() - resumed))
-            / count(2 * controlled + 2),
+        estimate: control_time.saturating_mul(count(singles.len())) / count(2 * controlled + 2),
         limit: request.until,
     });
     let (sender, suspicions) = channel();
@@ -303,26 +366,28 @@ fn test(
         recorder,
         tester: Tester::new(recorder, interrupt, sender),
         recording,
-        done,
+        store,
+        done: &done,
         log: OutcomeLog::create(&request.directory, &plan, context.manifest(), request.shard)?,
         started: now(),
-        outcomes: Vec::new(),
+        outcomes: Outcomes::new(),
         total: 0,
-        tested: 0,
         suspicions,
         on_progress,
     };
     run.test_all(&singles, &plan)?;
-    run.recording.is_complete = unrecorded(&plan, run.recording).is_empty();
+    run.recording.is_complete = unrecorded(&plan, run.recording, &done).is_empty();
+    let mut outcomes = run.outcomes_of(selected);
     if let Some(max_pairs) = request.pairs {
-        let mut pairs = behavior.pairs_after(&run.outcomes);
-        // The count includes the pairs that the limit leaves untested.
-        plan.pairs = pairs.len();
+        let mut pairs = behavior.pairs_after(&outcomes);
         pairs.truncate(max_pairs);
-        run.test_all(&pairs, &plan)?;
+        let mut open = pairs.clone();
+        open.retain(|pair| !is_settled(pair, &done));
+        run.test_all(&open, &plan)?;
+        outcomes.extend(run.outcomes_of(&pairs));
     }
     // Source lines cost another run for each kind, so only those with a finding get them.
-    let failing = findings(&plan, &run.outcomes).into_iter();
+    let failing = findings(&plan, &outcomes).into_iter();
     let failing = failing.map(|finding| finding.tests[0].kind.clone());
     let failing = failing.filter(|kind| !behavior.reuse.kinds.contains(kind));
     let sources = recorder.find_sources(failing.collect(), interrupt);
@@ -331,20 +396,16 @@ fn test(
     known.extend(sources);
     let file_access = context.environment.file_access();
     run.recording.file_access.extend(file_access);
-    let interrupted = interrupt.is_raised() && run.outcomes.len() < run.total;
-    let pairs = plan.pairs;
-    plan = run.judge_again(interrupt)?;
-    // The recording lacks the tests of a run that this one resumes, and so their pairs.
-    plan.pairs = pairs;
+    let Analysis { plan, outcomes, .. } = run.judge_again(plan, interrupt)?;
     run.log.save_plan(&plan)?;
     Ok(Exploration {
-        interrupted,
+        interrupted: interrupt.is_raised() && run.outcomes.len() < run.total,
         effort: Effort {
-            tested: run.tested,
+            tested: run.outcomes.len(),
             duration: now() - run.started,
             control_time,
         },
-        outcomes: run.outcomes,
+        outcomes,
         timings: context.timings.clone(),
         plan,
     })
@@ -359,47 +420,57 @@ struct Run<'a> {
     recorder: &'a Arc<Recorder>,
     tester: Tester,
     recording: &'a mut Recording,
+    store: &'a mut Store,
+    /// See [`Planned::done`].
     done: &'a Outcomes,
     log: OutcomeLog,
     started: Instant,
-    outcomes: Vec<Outcome>,
+    /// The outcomes of the tests that have run, according to the control runs at that time.
+    outcomes: Outcomes,
+    /// The number of tests that were meant to run.
     total: usize,
-    tested: usize,
     suspicions: Receiver<Suspicion>,
     on_progress: &'a mut dyn FnMut(Progress<'_>),
 }
 
 impl Run<'_> {
-    /// Runs `tests` in parallel, and appends their outcomes in the same order.
+    /// Returns the outcomes that `tests` have so far, in the same order.
+    fn outcomes_of<'t>(&self, tests: impl IntoIterator<Item = &'t TestCase>) -> Vec<Outcome> {
+        let keys = tests.into_iter().map(TestCase::key);
+        let found = keys.filter_map(|key| self.outcomes.get(&key).or(self.done.get(&key)));
+        found.cloned().collect()
+    }
+
+    /// Runs `tests` in parallel.
     fn test_all(&mut self, tests: &[TestCase], plan: &TestPlan) -> Result<(), ExploreError> {
         let request = &self.recorder.context.request;
         self.total += tests.len();
-        let mut outcomes = BTreeMap::new();
         let mut pending = Vec::new();
         for (index, test) in tests.iter().enumerate() {
-            match self.done.get(&test.key()) {
-                Some(outcome) => {
-                    outcomes.insert(index, outcome.clone());
-                }
-                // Only the requested test is inspected. If that is a pair, its first fault runs
-                // alone before it, as an ordinary test.
-                None if request.inspect && test.then.is_some() == request.pairs.is_some() => {
-                    let Tested { recorded, outcome } = self.tester.inspect(test, |inspection| {
-                        (self.on_progress)(Progress::Inspecting(inspection));
-                    });
-                    self.log.append(&outcome)?;
-                    self.recording.tests.push(recorded);
-                    outcomes.insert(index, outcome);
-                }
-                None => pending.push((index, test.clone())),
+            // Only the requested test is inspected. If that is a pair, its first fault runs
+            // alone before it, as an ordinary test.
+            if request.inspect && test.then.is_some() == request.pairs.is_some() {
+                let Tested { recorded, outcome } = self.tester.inspect(test, |inspection| {
+                    (self.on_progress)(Progress::Inspecting(inspection));
+                });
+                self.recording.tests.push(recorded);
+                self.store.add_test(self.recording, &outcome)?;
+                self.log.append(&outcome)?;
+                self.outcomes.insert(test.key(), outcome);
+            } else {
+                pending.push((index, test.clone()));
             }
         }
+        // A test that is always inconclusive must not use up the time of each `--for`.
+        let is_repeat = |(_, test): &(usize, TestCase)| self.done.contains_key(&test.key());
+        let (repeats, pending): (Vec<_>, Vec<_>) = pending.into_iter().partition(is_repeat);
         // Pairs have an order of their own.
-        let rounds = if tests.iter().all(|test| test.then.is_none()) {
+        let mut rounds = if tests.iter().all(|test| test.then.is_none()) {
             selection::rounds(pending, plan)
         } else {
             vec![pending]
         };
+        rounds.push(repeats);
         let pool = Pool::default();
         let deadline = request.until.map(|until| self.started + until);
         let on_progress = RefCell::new(&mut *self.on_progress);
@@ -416,19 +487,19 @@ impl Run<'_> {
                 on_progress.borrow_mut()(Progress::Suspected(&suspicion));
             }
         };
-        for (index, Tested { recorded, outcome }) in self
+        for (_, Tested { recorded, outcome }) in self
             .tester
             .run_tests(&rounds, deadline, &pool, None, on_tick)
         {
-            // A full disk may have caused this outcome, so it is neither shown nor saved for `--resume`.
+            // A full disk may have caused this outcome, so it is neither shown nor saved.
             if environment.check_disks().is_err() {
                 continue;
             }
             self.recording.tests.push(recorded);
+            self.store.add_test(self.recording, &outcome)?;
             self.log.append(&outcome)?;
-            self.tested += 1;
-            let done = self.outcomes.len() + outcomes.len() + 1;
-            let average = (now() - self.started) / count(self.tested);
+            let done = self.outcomes.len() + 1;
+            let average = (now() - self.started) / count(done);
             let remaining = average.saturating_mul(count(self.total.saturating_sub(done)));
             on_progress.borrow_mut()(Progress::Tested {
                 outcome: &outcome,
@@ -436,19 +507,30 @@ impl Run<'_> {
                 total: self.total,
                 remaining: deadline.map_or(remaining, |end| remaining.min(end - now())),
             });
-            outcomes.insert(index, outcome);
+            self.outcomes.insert(outcome.test.key(), outcome);
         }
-        self.outcomes.extend(outcomes.into_values());
         Ok(())
     }
 
-    /// Replaces the outcomes with those of the whole recording, and returns its plan.
+    /// Returns the results of the whole journal.
     ///
     /// A control run that came after a test applies to that test too. The results therefore do not
     /// depend on the order of the tests, and equal those of `rehearse analyze`.
-    fn judge_again(&mut self, interrupt: &Interrupt) -> Result<TestPlan, ExploreError> {
-        let Analysis { plan, outcomes, .. } = loop {
-            let mut analysis = analyze(self.recorder.context.manifest(), self.recording)?;
+    fn judge_again(
+        &mut self,
+        plan: TestPlan,
+        interrupt: &Interrupt,
+    ) -> Result<Analysis, ExploreError> {
+        let Recorder {
+            context, behavior, ..
+        } = &**self.recorder;
+        // If no test has run, the control runs need not be judged a second time.
+        let mut unchanged = (self.total == 0).then_some(plan);
+        let mut analysis = loop {
+            let mut analysis = match unchanged.take() {
+                Some(plan) => judge_tests(behavior, plan, self.recording),
+                None => analyze(context.manifest(), self.recording)?,
+            };
             let mut has_more = false;
             for missing in std::mem::take(&mut analysis.missing) {
                 has_more |= self.supply(missing, interrupt)?;
@@ -457,29 +539,20 @@ impl Run<'_> {
                 break analysis;
             }
         };
-        let judged = outcomes
-            .into_iter()
-            .map(|outcome| (outcome.test.key(), outcome));
-        let mut judged: Outcomes = judged.collect();
-        for outcome in &mut self.outcomes {
-            if let Some(last) = judged.remove(&outcome.test.key()) {
-                // A later line of the log replaces an earlier one.
-                if last != *outcome {
-                    self.log.append(&last)?;
-                }
-                *outcome = last;
+        // A test that lacks a control run, as after an interrupt, keeps its first outcome.
+        let earlier = self.outcomes.values().chain(self.done.values());
+        let pairs = analysis.plan.pairs;
+        analysis.complete_with(earlier.cloned().collect(), context.request.shard);
+        if context.request.point.is_some() {
+            analysis.plan.pairs = pairs;
+        }
+        for outcome in &analysis.outcomes {
+            // A later line of the log replaces an earlier one.
+            if self.outcomes.get(&outcome.test.key()) != Some(outcome) {
+                self.log.append(outcome)?;
             }
         }
-        for reused in judged.into_values().filter(|outcome| outcome.is_reused) {
-            self.log.append(&reused)?;
-            self.outcomes.push(reused);
-        }
-        if !self.recording.reuse.kinds.is_empty() {
-            let places: BTreeMap<_, _> = plan.tests.iter().map(TestCase::key).zip(0..).collect();
-            self.outcomes
-                .sort_by_cached_key(|outcome| places.get(&outcome.test.key()).copied());
-        }
-        Ok(plan)
+        Ok(analysis)
     }
 
     /// Adds what is `missing` to the recording, as far as that is possible. Returns whether it is worth
@@ -495,8 +568,13 @@ impl Run<'_> {
                     result => result.map(|_| true)?,
                 }
             }
-            Missing::Time(test) => self.recording.set_out_of_time(&test),
-            Missing::Control(_) | Missing::Concurrent(_) | Missing::Test(_) => false,
+            Missing::Time(test) if self.recording.set_out_of_time(&test) => {
+                self.store.set_out_of_time(&test)?;
+                true
+            }
+            Missing::Control(_) | Missing::Concurrent(_) | Missing::Test(_) | Missing::Time(_) => {
+                false
+            }
         })
     }
 }

@@ -15,7 +15,9 @@
 //! | `system` | Drives one deployment |
 //! | `rollout` | Makes the runs in which two versions meet |
 //! | `source` | Finds the source line of each call |
-//! | `results` | Writes and reads the files of a run |
+//! | `store` | Appends each test to the journal and to the saved results |
+//! | `journal_file`, `packed` | Mask, compress and read a journal |
+//! | `results` | Writes the other files of a run, and merges runs |
 //! | `saved` | Keeps results between runs, and decides whose inputs have changed |
 //! | `recheck` | Makes the control runs that confirm the other saved results |
 
@@ -28,19 +30,22 @@ mod driver;
 mod error;
 mod exploration;
 mod inject;
+mod journal_file;
 mod observe;
+mod packed;
 mod recheck;
 mod results;
 pub mod rollout;
 mod run;
 mod saved;
 mod source;
+mod store;
 mod system;
 
 pub use driver::{Progress, explore};
 pub use error::ExploreError;
 pub use exploration::Exploration;
 pub use observe::replay::{Replay, replay};
-pub use results::{Outcomes, merge, read, read_recording, resume};
+pub use results::{merge, read_journal, read_run};
 pub use run::trial::{Inspection, Suspicion};
 pub use system::timings::Timings;

@@ -18,13 +18,13 @@ use rehearsal_run::{Interrupt, Slot};
 use rehearsal_verdict::behavior::recheck::{Departure, SavedControls};
 use rehearsal_verdict::model::reuse::Kind;
 use rehearsal_verdict::recording::control::{FaultFree, Serial};
-use rehearsal_verdict::{Recording, Request};
+use rehearsal_verdict::{Journal, Recording, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use crate::error::ExploreError;
-use crate::observe::recorder::{SavedRecording, new_context, run_jobs};
+use crate::observe::recorder::{SavedJournal, new_context, run_jobs};
 use crate::observe::serial::{Setup, end_keeping, submit_all};
 use crate::saved::sample::{ISO_TIME, is_token};
 use crate::saved::{Batch, Earlier, Saved};
@@ -42,14 +42,21 @@ pub(crate) fn check_reuse(
     environment: &Arc<Environment>,
     request: &Request,
     saved: &Saved,
-    earlier: &mut Earlier<SavedRecording>,
+    earlier: &mut Earlier<SavedJournal>,
     interrupt: &Interrupt,
 ) -> Result<(), ExploreError> {
     let (context, _) = new_context(environment, request);
     let batches = saved.batches();
     let reuse = &mut earlier.reuse;
-    let check =
-        |recording: &_| find_changes(&context, recording, &batches, &reuse.kinds, interrupt);
+    let check = |journal: &Journal| {
+        let tests = journal.batches().flat_map(|batch| &batch.tests);
+        let tested = tests.map(|recorded| recorded.test.kind.clone()).collect();
+        for kind in &reuse.resumed - &tested {
+            reuse.rerun(&kind, "the last run has finished none of them".to_owned());
+        }
+        let kinds = reuse.valid_kinds();
+        find_changes(&context, &journal.newest, &batches, &kinds, interrupt)
+    };
     for (kind, cause) in earlier.results.inspect(check)? {
         reuse.rerun(&kind, cause);
         reuse.changed.insert(kind);
@@ -238,8 +245,8 @@ impl Checker {
     }
 
     fn check_code(&self, kind: &Kind, notes: Option<FileNotes>) -> Result<(), String> {
-        let known = self.batches.iter().find_map(|batch| batch.inputs_of(kind));
-        let known = known.expect("a kind that may be reused has a batch");
+        let known = self.batches.iter().flat_map(|batch| batch.inputs_of(kind));
+        let known: Vec<_> = known.collect();
         let root = &self.context.manifest().of(self.context.version).root;
         let unknown = notes.and_then(|notes| {
             let mut checkout = Checkout::new(root).ok()?;

@@ -104,14 +104,22 @@ impl FileError {
     }
 }
 
+/// Checks the version of the run in `directory`.
+///
+/// # Errors
+/// If a newer release has written it.
+pub fn check_run_version(directory: &Path) -> Result<(), FileError> {
+    let shard = directory.join(SHARD_FILE);
+    format::check_json(&fs::read_to_string(&shard).unwrap_or_default(), RUN_VERSION)
+        .map_err(|newer| FileError::new("read", &shard, io::Error::other(newer)))
+}
+
 /// Reads a file in a run's directory.
 ///
 /// # Errors
 /// If the file cannot be read or is invalid, or if a newer release has written the run.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
-    let shard = path.with_file_name(SHARD_FILE);
-    format::check_json(&fs::read_to_string(&shard).unwrap_or_default(), RUN_VERSION)
-        .map_err(|newer| FileError::new("read", &shard, io::Error::other(newer)))?;
+    check_run_version(path.parent().unwrap_or(path))?;
     let text = fs::read(path).map_err(|error| FileError::new("read", path, error))?;
     serde_json::from_slice(&text).map_err(|error| FileError::new("read", path, error))
 }

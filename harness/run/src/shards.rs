@@ -20,7 +20,12 @@ pub const SUMMARY: &str = "summary.json";
 /// An empty file that marks a shard whose results `rehearse merge` has copied.
 const MERGED: &str = "merged";
 /// The files from which `rehearse merge` reads the results of a shard.
-const RESULT_FILES: [&str; 4] = [SUMMARY, "plan.json", "points.jsonl", "mutants.json"];
+const RESULT_FILES: [&str; 4] = [
+    SUMMARY,
+    "recording.json.gz",
+    "rollout.json.gz",
+    "mutants.json",
+];
 
 /// One part of a test suite that is split across several runs. `2/3` is the second of three parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -247,11 +252,15 @@ impl ShardFile {
 }
 
 fn digest(texts: &[String]) -> String {
-    hex(&Sha256::digest(texts.join("\0"))[..8])
+    digest_bytes(texts.join("\0").as_bytes())
+}
+
+fn digest_bytes(bytes: &[u8]) -> String {
+    hex(&Sha256::digest(bytes)[..8])
 }
 
 fn digest_file(directory: &Path, name: &str) -> Option<String> {
-    Some(digest(&[fs::read_to_string(directory.join(name)).ok()?]))
+    Some(digest_bytes(&fs::read(directory.join(name)).ok()?))
 }
 
 /// Says why the results of the shard in `directory` are incomplete, if they are.

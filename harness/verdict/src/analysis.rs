@@ -1,10 +1,11 @@
-//! Judges a whole recording.
+//! Judges a whole recording, and combines the results of several.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Shard;
 
 use crate::behavior::Behavior;
 use crate::behavior::baseline::Baseline;
@@ -65,6 +66,81 @@ impl Analysis {
             missing: missing.into_iter().collect(),
             ..Self::default()
         }
+    }
+
+    /// Adds the results of a `later` shard. Call [`Self::complete_with`] after the last one.
+    pub(crate) fn merge(mut self, mut later: Self) -> Self {
+        if self.plan.tests.is_empty() {
+            std::mem::swap(&mut self, &mut later);
+        }
+        // A system that does not always make the same calls gives some shards further tests.
+        let planned: BTreeSet<TestKey> = self.plan.tests.iter().map(TestCase::key).collect();
+        let further = later.plan.tests.into_iter();
+        let further = further.filter(|test| !planned.contains(&test.key()));
+        self.plan.tests.extend(further);
+        for flow in later.plan.flows {
+            let flows = &mut self.plan.flows;
+            match flows.iter_mut().find(|own| own.kind == flow.kind) {
+                None => flows.push(flow),
+                // A shard without findings has not looked for source lines.
+                Some(own) if flow.has_sources() && !own.has_sources() => *own = flow,
+                Some(_) => {}
+            }
+        }
+        self.outcomes.append(&mut later.outcomes);
+        self.missing.append(&mut later.missing);
+        self
+    }
+
+    /// Takes the outcomes that are missing from `earlier`, in which the first outcome of a test counts. Then
+    /// lists the tests of `shard` that still have none.
+    pub fn complete_with(&mut self, earlier: Vec<Outcome>, shard: Option<Shard>) {
+        let mut order = Vec::new();
+        let mut found = BTreeMap::new();
+        for outcome in std::mem::take(&mut self.outcomes)
+            .into_iter()
+            .chain(earlier)
+        {
+            order.push(outcome.test.key());
+            found.entry(outcome.test.key()).or_insert(outcome);
+        }
+        self.missing.retain(|missing| match missing {
+            Missing::Test(_) => false,
+            Missing::Time(test) => !found.contains_key(&test.key()),
+            Missing::Control(_) | Missing::Concurrent(_) => true,
+        });
+        for test in self.plan.for_shard(shard) {
+            let key = test.key();
+            let is_cut =
+                |missing: &Missing| matches!(missing, Missing::Time(cut) if cut.key() == key);
+            let test = test.clone();
+            match found.remove(&key) {
+                // Batches may have grouped equivalent crash points differently.
+                Some(outcome) => self.outcomes.push(Outcome { test, ..outcome }),
+                None if self.missing.iter().any(is_cut) => {}
+                None => self.missing.push(Missing::Test(test)),
+            }
+        }
+        let flows = &self.plan.flows;
+        let others = order.iter().filter_map(|key| found.remove(key));
+        let others = others.filter(|other| flows.iter().any(|flow| flow.kind == other.test.kind));
+        let (pairs, mut unplanned): (Vec<_>, Vec<_>) =
+            others.partition(|other| other.test.then.is_some());
+        // A failure counts even if the newest control runs lack its call.
+        unplanned.retain(|outcome| outcome.mark.is_failure());
+        for outcome in unplanned {
+            if !self
+                .plan
+                .tests
+                .iter()
+                .any(|test| test.key() == outcome.test.key())
+            {
+                self.plan.tests.push(outcome.test.clone());
+            }
+            self.outcomes.push(outcome);
+        }
+        self.plan.pairs = self.outcomes.iter().flat_map(Outcome::pairs).count();
+        self.outcomes.extend(pairs);
     }
 
     fn add_test(&mut self, behavior: &Behavior, test: &TestCase, recorded: Option<&RecordedTest>) {
@@ -134,7 +210,12 @@ pub fn analyze(manifest: &Arc<Manifest>, recording: &Recording) -> Result<Analys
             lacking.into_iter().map(Missing::Concurrent),
         ));
     }
-    let mut plan = behavior.plan(&recording.file_access)?;
+    let plan = behavior.plan(&recording.file_access)?;
+    Ok(judge_tests(&behavior, plan, recording))
+}
+
+/// The second half of [`analyze`]. `behavior` and `plan` must come from `recording`, and have judged no test.
+pub fn judge_tests(behavior: &Behavior, mut plan: TestPlan, recording: &Recording) -> Analysis {
     behavior.baseline.apply_further_controls();
     let recorded = recording.tests.iter();
     let recorded: HashMap<TestKey, &RecordedTest> = recorded
@@ -142,7 +223,7 @@ pub fn analyze(manifest: &Arc<Manifest>, recording: &Recording) -> Result<Analys
         .collect();
     let mut analysis = Analysis::default();
     for test in plan.for_shard(recording.request.shard) {
-        analysis.add_test(&behavior, test, recorded.get(&test.key()).copied());
+        analysis.add_test(behavior, test, recorded.get(&test.key()).copied());
     }
     plan.pairs = behavior.pairs_after(&analysis.outcomes).len();
     // Only a sample of the pairs is ever tested, so no pair is missing.
@@ -152,16 +233,66 @@ pub fn analyze(manifest: &Arc<Manifest>, recording: &Recording) -> Result<Analys
         .filter(|recorded| recorded.test.then.is_some())
     {
         if plan.flows.iter().any(|flow| flow.kind == pair.test.kind) {
-            analysis.add_test(&behavior, &pair.test, Some(pair));
+            analysis.add_test(behavior, &pair.test, Some(pair));
         }
     }
     behavior
         .baseline
-        .record_comparison(manifest, &mut plan.coverage);
+        .record_comparison(&behavior.manifest, &mut plan.coverage);
     for (kind, sources) in &recording.sources {
         if let Some(flow) = plan.flows.iter_mut().find(|flow| flow.kind == *kind) {
             flow.attach_sources(sources);
         }
     }
-    Ok(Analysis { plan, ..analysis })
+    Analysis { plan, ..analysis }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::{flow, test};
+    use crate::{FaultKind, Mark};
+
+    /// Returns the results of a batch that has planned a kill at each of `calls`, and has run those with a mark.
+    fn batch(calls: &[(&str, Option<Mark>)]) -> Analysis {
+        let mut analysis = Analysis::default();
+        analysis.plan.flows.push(flow("insert a"));
+        for (call, mark) in calls {
+            let test = test(FaultKind::Kill, call);
+            analysis.outcomes.extend(mark.map(|mark| Outcome {
+                mark,
+                ..Outcome::error(&test, &"")
+            }));
+            analysis.plan.tests.push(test);
+        }
+        analysis
+    }
+
+    fn marks(analysis: &Analysis) -> Vec<Mark> {
+        analysis.outcomes.iter().map(|one| one.mark).collect()
+    }
+
+    #[test]
+    fn a_test_that_only_one_shard_has_planned_counts() {
+        let first = batch(&[("insert a", Some(Mark::Survived))]);
+        let second = batch(&[("insert b", None), ("insert c", Some(Mark::Lost))]);
+        let mut merged = first.merge(second);
+        merged.complete_with(Vec::new(), None);
+        assert_eq!(marks(&merged), [Mark::Survived, Mark::Lost]);
+        assert!(matches!(merged.missing[..], [Missing::Test(_)]));
+    }
+
+    #[test]
+    fn the_latest_outcome_counts_and_so_does_a_failure_that_is_no_longer_planned() {
+        let mut newest = batch(&[("insert a", Some(Mark::Survived)), ("insert b", None)]);
+        let earlier = batch(&[
+            ("insert a", Some(Mark::Inconclusive)),
+            ("insert b", Some(Mark::Stuck)),
+            ("insert c", Some(Mark::Survived)),
+            ("insert d", Some(Mark::Lost)),
+        ]);
+        newest.complete_with(earlier.outcomes, None);
+        assert_eq!(marks(&newest), [Mark::Survived, Mark::Stuck, Mark::Lost]);
+        assert_eq!((newest.plan.tests.len(), newest.missing.len()), (3, 0));
+    }
 }

@@ -1,4 +1,4 @@
-//! Decides what an exploration tests and what its results mean, from a [`Recording`] alone.
+//! Decides what an exploration tests and what its results mean, from a [`Journal`] alone.
 //!
 //! This crate does no I/O and reads no clock, so a saved exploration gets the verdict that it got
 //! live. `rehearsal-explore` drives the deployments. It asks this crate what to run, and records what
@@ -13,6 +13,7 @@
 //! | Module | Result |
 //! |---|---|
 //! | [`recording`] | The evidence: the calls, faults, pending work and states of each run |
+//! | [`journal`] | The recordings of one exploration, as they are stored |
 //! | [`behavior`] | The calls and the final states of the system without faults |
 //! | `fault` | The tests of each fault, and the words for them |
 //! | [`plan`] | [`TestPlan`]: the tests, and what they do not cover |
@@ -34,6 +35,7 @@ pub mod compare;
 mod fault;
 #[cfg(test)]
 mod for_tests;
+pub mod journal;
 pub mod judge;
 pub mod model;
 pub mod plan;
@@ -42,8 +44,9 @@ mod report;
 pub mod rollout;
 pub mod timing;
 
-pub use analysis::{Analysis, Missing, add_concurrent_runs, analyze};
+pub use analysis::{Analysis, Missing, add_concurrent_runs, analyze, judge_tests};
 pub use compare::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
+pub use journal::Journal;
 pub use judge::damage::{DamageKey, Damaged, Trigger, damage};
 pub use model::coverage::{Coverage, Gap, Obstacle};
 pub use model::effects::{Effect, Effects};

@@ -13,7 +13,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::warning;
 use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, explain_hints};
-use rehearsal_verdict::{recording, rollout};
+use rehearsal_verdict::{journal, rollout};
 
 use super::options::GateArguments;
 use super::{CommandError, Console, ManifestArgument, VerboseArgument, explore};
@@ -44,7 +44,7 @@ pub(super) fn analyze(
         return super::rollout::analyze(file, &arguments.manifest, &arguments.gate, console);
     }
     let recording = if path.is_dir() {
-        path.join(recording::FILE)
+        path.join(journal::FILE)
     } else if path.to_string_lossy().ends_with(".json.gz") {
         path.clone()
     } else {

@@ -16,7 +16,7 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::{Exploration, ExploreError, Outcomes, explore as run, resume};
+use rehearsal_explore::{Exploration, ExploreError, explore as run, read_run};
 use rehearsal_gherkin::{Evidence, RunInfo, RunResult};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::is_sample;
@@ -27,7 +27,9 @@ use rehearsal_report::{
 use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun, Status};
-use rehearsal_verdict::{Effort, Mark, Outcome, Request, Severity, Summary, TestCase};
+use rehearsal_verdict::{
+    Analysis, Effort, Journal, Mark, Outcome, Request, Severity, Summary, TestCase,
+};
 
 use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
@@ -72,6 +74,9 @@ pub(super) struct ExploreArguments {
     #[command(flatten)]
     keep: KeepArgument,
     /// Resume the interrupted run that is saved in the directory RUN, using its original options
+    ///
+    /// A run whose results are saved needs no option, because the same command goes on with the missing
+    /// tests. Use this one with `--thorough`, `--depth 2`, containers, or on another machine.
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
     #[command(flatten)]
@@ -106,8 +111,7 @@ pub(super) fn explore(
     let info = Arc::new(system.new_tested_run(&suite, scope.seed, &selection));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let _directory = create_run_directory(&info)?;
-    // `done` has the results of the run that `--resume` continues, if any.
-    let done = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
+    let resumed = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
     // The *live line* is the status bar. A report without a path goes to the terminal, and the bar
     // would be mixed into it.
     let is_live = console.live && requests.iter().all(|report| report.path.is_some());
@@ -133,11 +137,10 @@ pub(super) fn explore(
         suite: &suite,
         info: &info,
         request: &request,
-        done: &done,
         accepted: gate.accepted.as_ref(),
         denies_warnings: deny.denies_warnings(),
     };
-    let (exploration, repeated) = match run_tests(prepared, output, console) {
+    let (exploration, repeated) = match run_tests(prepared, resumed, output, console) {
         Ok(results) => results,
         // The exploration ended without results. Still write the reports, with the error in them.
         Err(error) => {
@@ -179,30 +182,27 @@ pub(super) fn explore(
     Ok(exit)
 }
 
-/// Creates the run's directory, and copies the results of the `earlier` run into it. Returns those
-/// results.
+/// Describes the run in its directory. Returns the journal of the `earlier` run, if that has one.
 fn start(
     request: &Request,
     scope: &ScopeArguments,
     name: &str,
     earlier: Option<&Path>,
     system: &SystemArguments,
-) -> Result<Outcomes, CommandError> {
+) -> Result<Option<Journal>, CommandError> {
     let mut shard =
         ShardFile::new(Command::Explore, name, request.shard).with_sources(&system.manifest.path());
     if let Some(run) = earlier {
         shard = shard.resuming(run).map_err(CommandError::invalid)?;
     }
     scope.save(&request.directory)?;
-    let done = earlier
-        .map(|run| resume(run, &request.directory))
-        .transpose();
-    let done =
-        done.map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?;
+    let journal = earlier.map(read_run).transpose();
+    let journal = journal
+        .map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?;
     shard
         .write(&request.directory)
         .map_err(CommandError::harness_error)?;
-    Ok(done.unwrap_or_default())
+    Ok(journal.flatten())
 }
 
 /// An exploration that is ready to run.
@@ -211,8 +211,6 @@ struct PreparedRun<'a> {
     suite: &'a Arc<Suite>,
     info: &'a Arc<RunInfo>,
     request: &'a Request,
-    /// The results of an earlier run that is resumed.
-    done: &'a Outcomes,
     /// The findings that `--check` accepts.
     accepted: Option<&'a AcceptedFindings>,
     denies_warnings: bool,
@@ -263,6 +261,7 @@ struct ProgressOutput<'a> {
 /// the tests that the gate has asked to repeat.
 fn run_tests(
     prepared: PreparedRun<'_>,
+    resumed: Option<Journal>,
     output: ProgressOutput<'_>,
     console: &mut Console,
 ) -> Result<(Exploration, Vec<Outcome>), CommandError> {
@@ -270,7 +269,6 @@ fn run_tests(
         suite,
         info,
         request,
-        done,
         ..
     } = prepared;
     let ProgressOutput {
@@ -281,7 +279,7 @@ fn run_tests(
     let interrupt = console.interrupt.clone();
     let exploration = with_environment(suite, info, console, move |environment, console| {
         printer.set_bar(live.map(|stream| StatusBar::new(stream, columns)));
-        let exploration = run(environment, request, done, &interrupt, &mut |progress| {
+        let exploration = run(environment, request, resumed, &interrupt, &mut |progress| {
             printer.print(&progress, console);
         })
         .map_err(|error| to_gate_error(&error, sql, prepared.accepted.is_some()))?;
@@ -298,16 +296,9 @@ fn run_tests(
                 ));
             }
             // Without a further result, the earlier ones stand.
-            let again = std::fs::create_dir(&repeat.directory).ok().and_then(|()| {
-                run(
-                    environment,
-                    &repeat,
-                    &Outcomes::new(),
-                    &interrupt,
-                    &mut |_| {},
-                )
+            let again = std::fs::create_dir(&repeat.directory)
                 .ok()
-            });
+                .and_then(|()| run(environment, &repeat, None, &interrupt, &mut |_| {}).ok());
             let outcomes = again.map_or_default(|again| again.outcomes);
             let is_complete = outcomes.len() >= repeat.only.len();
             repeated.extend(outcomes);
@@ -595,7 +586,8 @@ pub(super) fn merge(
         ..system.new_run(shards.system(), scope.seed)
     };
     let _directory = create_run_directory(&info)?;
-    let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
+    scope.save(&info.directory)?;
+    let merged = merge_journals(&runs, &info.directory)?;
     let faults = scope.fault_kinds()?;
     let processes = scope.processes();
     let run = GatedRun {
@@ -633,6 +625,19 @@ pub(super) fn merge(
         Some(options),
         console,
     )
+}
+
+/// Writes the journal of all `runs` to `directory`, and judges it.
+fn merge_journals(runs: &[&Path], directory: &Path) -> Result<Analysis, CommandError> {
+    let journals = runs.iter().filter_map(|run| read_run(run).transpose());
+    let journals = journals.collect::<Result<_, _>>();
+    let journal = rehearsal_explore::merge(journals.map_err(CommandError::invalid)?, directory);
+    let Some(journal) = journal.map_err(CommandError::harness_error)? else {
+        return Ok(Analysis::default());
+    };
+    let manifest = analyze::recorded_manifest(&journal)?;
+    // If the control runs allow no test, the summaries of the shards have that error.
+    Ok(journal.analyze(&Arc::new(manifest)).unwrap_or_default())
 }
 
 /// Returns the text that is printed at the start of a run, which lists the options in effect.

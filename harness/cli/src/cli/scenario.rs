@@ -130,14 +130,19 @@ fn create_all(files: &[&(PathBuf, String)]) -> Result<(), CommandError> {
 fn choose_findings(arguments: &ScenarioArguments) -> Result<Vec<Finding>, CommandError> {
     let latest = || arguments.manifest.sibling(REPORTS).join("latest");
     let run = arguments.run.clone().unwrap_or_else(latest);
-    let results = rehearsal_explore::read(&run).map_err(|error| {
+    let unusable = |error: &dyn std::fmt::Display| {
         let help = "run `rehearse explore` first, or pass the directory of one of its runs";
         CommandError::invalid(miette!(
             help = help,
             "`{}` is not an exploration: {error}",
             run.display()
         ))
-    })?;
+    };
+    let journal = rehearsal_explore::read_journal(&run.join(rehearsal_verdict::journal::FILE));
+    let journal = journal.map_err(|error| unusable(&error))?;
+    let manifest = super::explore::analyze::recorded_manifest(&journal)?;
+    let results = journal.analyze(&manifest.into());
+    let results = results.map_err(|error| unusable(&error))?;
     let mut all = findings(&results.plan, &results.outcomes);
     all.retain(|finding| !finding.is_inconclusive());
     let is_chosen = |finding: &Finding| match &arguments.point {

@@ -22,10 +22,21 @@ thread_local! {
 
 /// Runs `work`, which writes or reads one recording. Outside a scope, every value is written in full.
 pub fn scope<T>(work: impl FnOnce() -> T) -> T {
-    let outer = TABLES.replace(Some(Tables::new()));
-    let result = work();
-    TABLES.set(outer);
-    result
+    Scope::default().enter(work)
+}
+
+/// The known values of a recording that is written or read in several steps.
+#[derive(Default)]
+pub struct Scope(Tables);
+
+impl Scope {
+    /// Like [`scope`], but `work` continues that of the earlier calls.
+    pub fn enter<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        let outer = TABLES.replace(Some(std::mem::take(&mut self.0)));
+        let result = work();
+        self.0 = TABLES.replace(outer).unwrap_or_default();
+        result
+    }
 }
 
 fn with_table<Table: Default + 'static, T>(

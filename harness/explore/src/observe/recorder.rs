@@ -18,7 +18,7 @@ use rehearsal_verdict::model::routine::Routine;
 use rehearsal_verdict::recording::control::{
     Control, ControlId, FurtherControls, Unavailable, Variant,
 };
-use rehearsal_verdict::{JudgeError, Recording, Request};
+use rehearsal_verdict::{Journal, JudgeError, Recording, Request};
 use tokio::sync::watch;
 
 use crate::error::ExploreError;
@@ -52,40 +52,48 @@ pub(crate) struct Recorder {
 /// The results of one attempt at the first controls.
 pub(crate) struct FirstRuns {
     pub(crate) recording: Recording,
+    /// The earlier batches, with those of their valid tests that `recording` has not taken.
+    pub(crate) batches: Vec<Recording>,
     /// The error says why the runs allow no test.
     pub(crate) baseline: Result<Baseline, JudgeError>,
     /// See the same field of `Controls`.
     pub(crate) afterward: Vec<AnsweredCall>,
 }
 
-/// The recording of an earlier run. An attempt at the first controls takes it apart, so a second attempt has
+/// The journal of earlier runs. An attempt at the first controls takes it apart, so a second attempt has
 /// to parse it again.
 #[derive(Clone)]
-pub(crate) struct SavedRecording {
-    json: Arc<str>,
-    parsed: Arc<Mutex<Option<Recording>>>,
+pub(crate) struct SavedJournal {
+    texts: Arc<[String]>,
+    parsed: Arc<Mutex<Option<Journal>>>,
 }
 
-impl SavedRecording {
-    pub(crate) fn parse(json: &str) -> std::io::Result<Self> {
-        let recording = Recording::from_json(json).map_err(std::io::Error::other)?;
+impl SavedJournal {
+    /// `texts` has one journal, or one for each shard.
+    pub(crate) fn parse(texts: Vec<String>) -> std::io::Result<Self> {
         Ok(Self {
-            json: json.into(),
-            parsed: Arc::new(Mutex::new(Some(recording))),
+            parsed: Arc::new(Mutex::new(Some(Self::merge(&texts)?))),
+            texts: texts.into(),
         })
     }
 
-    /// Passes the recording to `read`, and keeps it for the next use.
-    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Recording) -> T) -> T {
-        let recording = self.take();
-        let result = read(&recording);
-        *self.parsed.lock().unwrap_or_else(PoisonError::into_inner) = Some(recording);
+    fn merge(texts: &[String]) -> std::io::Result<Journal> {
+        let journals: Result<Vec<_>, _> = texts.iter().map(|text| Journal::parse(text)).collect();
+        let journal = Journal::merge(journals.map_err(std::io::Error::other)?);
+        Ok(journal.ok_or(std::io::ErrorKind::NotFound)?)
+    }
+
+    /// Passes the journal to `read`, and keeps it for the next use.
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Journal) -> T) -> T {
+        let journal = self.take();
+        let result = read(&journal);
+        *self.parsed.lock().unwrap_or_else(PoisonError::into_inner) = Some(journal);
         result
     }
 
-    fn take(&self) -> Recording {
+    fn take(&self) -> Journal {
         let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
-        let parse = || Recording::from_json(&self.json).expect("it was parsed before");
+        let parse = || Self::merge(&self.texts).expect("it was parsed before");
         parsed.take().unwrap_or_else(parse)
     }
 }
@@ -249,7 +257,7 @@ pub(crate) fn run_first_controls(
     environment: &Arc<Environment>,
     request: &Request,
     file_logs: Option<&FileLogs>,
-    earlier: Option<&Earlier<SavedRecording>>,
+    earlier: Option<&Earlier<SavedJournal>>,
     interrupt: &Interrupt,
 ) -> Result<(Context, FirstRuns), ExploreError> {
     if !environment.manifest().messages.can_be_submitted() {
@@ -276,7 +284,7 @@ pub(crate) fn run_first_controls(
 fn attempt(
     context: &Context,
     sender: watch::Sender<Arc<Routine>>,
-    earlier: Option<Earlier<SavedRecording>>,
+    earlier: Option<Earlier<SavedJournal>>,
     interrupt: &Interrupt,
 ) -> Result<Result<FirstRuns, ExploreError>, ExploreError> {
     let mut loads = loads(context.manifest(), &context.request);
@@ -294,17 +302,17 @@ fn attempt(
             let saved = earlier.map(|earlier| (earlier.results.take(), earlier));
             let controls = match &saved {
                 Some((saved, _)) if loads.is_empty() => Controls {
-                    recorded: saved.first.without_loads(),
+                    recorded: saved.newest.first.without_loads(),
                     afterward: Vec::new(),
                 },
                 _ => run_controls(&context, &sender, &loads).await?,
             };
             let mut recording =
                 Recording::new(context.manifest(), &context.request, controls.recorded);
-            if let Some((saved, earlier)) = saved {
-                recording.adopt(saved, earlier.reuse);
-            }
             Ok(FirstRuns {
+                batches: saved.map_or_default(|(saved, earlier)| {
+                    saved.pass_on(&mut recording, &earlier.reuse)
+                }),
                 baseline: derive_baseline(&context, &recording).await,
                 recording,
                 afterward: controls.afterward,

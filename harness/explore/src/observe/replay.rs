@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_core::redact::redactor;
 use rehearsal_core::state::is_file_address;
 use rehearsal_core::url::match_path;
 use rehearsal_engine::rehearsal::{Environment, RecordedCall, RehearsalError};
@@ -13,6 +14,7 @@ use rehearsal_run::{Interrupt, Scheduler, Slot};
 use rehearsal_verdict::behavior::baseline::{check_job, effects_of, libraries};
 use rehearsal_verdict::model::flow::{CallKind, Flow};
 use rehearsal_verdict::model::point::Load;
+use rehearsal_verdict::model::reuse::Reuse;
 use rehearsal_verdict::model::trace::{GeneratedNames, Span, Trace};
 use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Serial, Variant};
 use rehearsal_verdict::{JudgeError, Request};
@@ -22,6 +24,7 @@ use crate::error::ExploreError;
 use crate::observe::control::run_controls;
 use crate::observe::recorder::{new_context, run_jobs};
 use crate::observe::serial::{Setup, end_all, start_all, submit_all};
+use crate::packed::pack;
 use crate::saved::{Results, Saved};
 use crate::system::deployment::Context;
 use crate::system::file_logs::FileLogs;
@@ -60,8 +63,8 @@ struct Replays {
 }
 
 impl Replays {
-    fn parse(json: &str) -> std::io::Result<Self> {
-        Ok(serde_json::from_str(json)?)
+    fn parse(mut texts: Vec<String>) -> std::io::Result<Self> {
+        Ok(serde_json::from_str(&texts.pop().unwrap_or_default())?)
     }
 }
 
@@ -118,10 +121,14 @@ pub fn replay(
     }
     if let Some(saved) = saved {
         let uncertain = all.replays.iter().filter(|replay| !replay.is_certain);
+        let json = serde_json::to_string(&all).expect("a replay is always serializable");
         let _ = saved.save(&Results {
-            json: serde_json::to_string(&all).expect("a replay is always serializable"),
-            reused: &reused,
-            incomplete: uncertain.map(|replay| Some(replay.name.clone())).collect(),
+            parts: vec![&pack(&redactor().json(&json))],
+            reuse: &Reuse {
+                kinds: reused,
+                ..Reuse::default()
+            },
+            incomplete: Some(uncertain.map(|replay| Some(replay.name.clone())).collect()),
             histories: Vec::new(),
         });
     }

@@ -27,10 +27,10 @@ use rehearsal_verdict::rollout::{self, FILE, Form, Judged, Recording, Subject, j
 use rehearsal_verdict::{FaultKind, JudgeError, Request};
 
 use crate::error::ExploreError;
+use crate::journal_file::{self, JournalFile};
 use crate::observe::control::run_controls;
 use crate::observe::recorder::{new_context, run_jobs};
 use crate::recheck;
-use crate::results::{read_compressed, write_compressed};
 use crate::system::deployment::Context;
 use crate::system::file_logs::FileLogs;
 use crate::system::timings::Part;
@@ -223,7 +223,11 @@ pub fn run(
             subject.runs.push((run.clone(), observation));
         }
     };
-    let saved = write_compressed(&request.directory.join(FILE), &recording.to_json());
+    let saved = JournalFile::create(
+        request.directory.join(FILE),
+        recording.to_json(),
+        String::new(),
+    );
     saved.map_err(ExploreError::from)?;
     Ok((recording, judged))
 }
@@ -233,7 +237,7 @@ pub fn run(
 /// # Errors
 /// If the file cannot be read, or is not the recording of a rollout.
 pub fn read_recording(path: &Path) -> Result<Recording, FileError> {
-    read_compressed(path, Recording::from_json)
+    journal_file::read(path, Recording::from_json)
 }
 
 fn thread_error(error: std::io::Error) -> ExploreError {

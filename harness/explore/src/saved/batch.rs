@@ -15,23 +15,30 @@ pub(super) type Messages = BTreeMap<Kind, Option<String>>;
 /// What the results of one run depend on.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Batch {
+    /// The name of the run's directory.
+    pub(super) run: String,
     pub(super) recorded: SystemTime,
     /// A digest for each of `Environment::circumstances`, and for the harness itself.
     pub(super) circumstances: BTreeMap<String, String>,
     pub(super) prepare: Inputs,
     /// The inputs of a system without work.
     pub(super) startup: Inputs,
+    /// A subject can have several, whose files add up.
     pub(super) workloads: Vec<Workload>,
 }
 
 impl Batch {
-    /// Returns all files that the results of `kind` depend on, if this batch has them.
-    pub(crate) fn inputs_of(&self, kind: &Kind) -> Option<[&Inputs; 3]> {
+    /// Returns all files that this batch's results for `kind` depend on.
+    pub(crate) fn inputs_of(&self, kind: &Kind) -> Vec<&Inputs> {
         let is_own = |workload: &&Workload| {
             workload.subject.kind == *kind && workload.subject.against.is_none()
         };
-        let workload = self.workloads.iter().find(is_own)?;
-        Some([&self.prepare, &self.startup, &workload.files])
+        let own = self.workloads.iter().filter(is_own);
+        let mut inputs: Vec<_> = own.map(|workload| &workload.files).collect();
+        if !inputs.is_empty() {
+            inputs.extend([&self.prepare, &self.startup]);
+        }
+        inputs
     }
 }
 
@@ -55,11 +62,9 @@ pub(super) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
+    /// `batches` start with the newest. A kind runs again if it has a changed input in any of them.
     pub(super) fn choose(&mut self, batches: &[Batch], kinds: &BTreeSet<Kind>) -> Reuse {
-        let mut reuse = Reuse {
-            changed: kinds.clone(),
-            ..Reuse::default()
-        };
+        let mut reuse = Reuse::default();
         let mut races = Vec::new();
         let mut unsaved = kinds.clone();
         for batch in batches {
@@ -67,33 +72,36 @@ impl Comparison<'_> {
             for workload in &batch.workloads {
                 let kind = &workload.subject.kind;
                 if workload.subject.against.is_some() {
-                    races.push(workload);
-                } else if unsaved.remove(kind) {
-                    if let Some(cause) = shared.clone().or_else(|| self.find_change(workload)) {
-                        reuse.rerun(kind, cause);
-                        continue;
-                    }
-                    reuse.changed.remove(kind);
-                    if workload.is_complete {
-                        reuse.kinds.insert(kind.clone());
+                    races.push((workload, shared.clone()));
+                    continue;
+                }
+                if unsaved.remove(kind) {
+                    let valid = if workload.is_complete {
+                        &mut reuse.kinds
                     } else {
-                        reuse.rerun(kind, "the last run left some without a verdict".to_owned());
-                    }
+                        &mut reuse.resumed
+                    };
+                    valid.insert(kind.clone());
+                }
+                if (reuse.kinds.contains(kind) || reuse.resumed.contains(kind))
+                    && let Some(cause) = shared.clone().or_else(|| self.find_change(workload))
+                {
+                    reuse.rerun(kind, cause);
                 }
             }
         }
         // A race can reach code that neither kind runs alone.
-        for race in races {
-            if race.subject.is_among(&reuse.kinds)
-                && let Some(cause) = self.find_change(race)
+        for (race, shared) in races {
+            if race.subject.is_among(&reuse.valid_kinds())
+                && let Some(cause) = shared.or_else(|| self.find_change(race))
             {
                 reuse.rerun(&race.subject.kind, cause);
-                reuse.changed.insert(race.subject.kind.clone());
             }
         }
         for kind in unsaved {
             reuse.rerun(&kind, "they have no saved results".to_owned());
         }
+        reuse.changed = kinds - &reuse.valid_kinds();
         reuse
     }
 
@@ -155,6 +163,7 @@ mod tests {
             is_complete: true,
         });
         let mut batch = Batch {
+            run: String::new(),
             recorded: SystemTime::UNIX_EPOCH + MAX_AGE,
             circumstances: BTreeMap::new(),
             prepare: inputs("schema"),
@@ -189,6 +198,17 @@ mod tests {
     }
 
     #[test]
+    fn an_unfinished_kind_runs_again_only_if_an_input_of_any_of_its_tests_has_changed() {
+        assert!(choose(|batch, _| batch.workloads[0].is_complete = false).is_empty());
+        let reruns = choose(|batch, root| {
+            batch.workloads[0].is_complete = false;
+            batch.workloads[2].subject = batch.workloads[0].subject.clone();
+            fs::write(root.join("race"), "").unwrap();
+        });
+        assert_eq!(reruns, ["the tests of `pay`, because race is new"]);
+    }
+
+    #[test]
     fn a_result_is_stale_for_reasons_other_than_files() {
         assert_eq!(
             choose(|batch, _| batch.recorded = SystemTime::UNIX_EPOCH),
@@ -201,10 +221,6 @@ mod tests {
         assert_eq!(
             choose(|batch, _| batch.workloads[0].message = Some(String::new())),
             ["the tests of `pay`, because the submitted sample or content has changed"]
-        );
-        assert_eq!(
-            choose(|batch, _| batch.workloads[0].is_complete = false),
-            ["the tests of `pay`, because the last run left some without a verdict"]
         );
         assert_eq!(
             choose(|batch, _| drop(batch.workloads.remove(0))),

@@ -9,7 +9,7 @@ use rehearsal_verdict::model::reuse::Kind;
 use serde::{Deserialize, Serialize};
 
 /// The kinds of message that a deployment gets.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Subject {
     pub(crate) kind: Kind,
     /// The second kind in a race of two different ones.
@@ -40,7 +40,14 @@ pub(crate) struct FileLogs {
 impl FileLogs {
     /// Returns the log for a deployment that gets `load`.
     pub(crate) fn of(&self, load: &Load) -> FileLog {
-        let subject = (load.messages > 0).then(|| Subject::of(load));
+        self.begin((load.messages > 0).then(|| Subject::of(load)))
+    }
+
+    pub(crate) fn of_subject(&self, subject: &Subject) -> FileLog {
+        self.begin(Some(subject.clone()))
+    }
+
+    fn begin(&self, subject: Option<Subject>) -> FileLog {
         let mut begun = self.begun();
         let log = begun
             .entry(subject)
@@ -60,10 +67,8 @@ impl FileLogs {
         self.begun().contains_key(&None)
     }
 
-    pub(crate) fn workloads(&self) -> Vec<(Subject, FileLog)> {
-        let all = self.begun().clone().into_iter();
-        all.filter_map(|(subject, log)| Some((subject?, log)))
-            .collect()
+    pub(crate) fn subjects(&self) -> Vec<Subject> {
+        self.begun().keys().flatten().cloned().collect()
     }
 
     fn begun(&self) -> MutexGuard<'_, BTreeMap<Option<Subject>, FileLog>> {

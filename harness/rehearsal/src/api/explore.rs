@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
-use rehearsal_explore::{ExploreError, Outcomes};
+use rehearsal_explore::ExploreError;
 use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, RunOptions, with_shared};
 use rehearsal_report::{Explored, RerunCommand, TestCommand, Tested, describe_errors};
 use rehearsal_run::{Exit, Interrupt};
@@ -324,7 +324,7 @@ fn explore(
         return (None, vec![to_evidence(error.into())]);
     }
     let (result, failure) = with_shared(suite, run, interrupt, &mut |_: &RunEvent| {}, |shared| {
-        rehearsal_explore::explore(shared, &request, &Outcomes::new(), interrupt, &mut |_| {})
+        rehearsal_explore::explore(shared, &request, None, interrupt, &mut |_| {})
     });
     let mut evidence = Vec::from_iter(failure);
     let explored = result.and_then(|result| {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_engine::rehearsal::Environment;
-use rehearsal_explore::{Exploration, ExploreError, Outcomes};
+use rehearsal_explore::{Exploration, ExploreError};
 use rehearsal_gherkin::{
     Arguments, Context, RunOptions, ScenarioIssue, StepDefinition, StepError, StepIssue, Table,
     new_run_id,
@@ -224,8 +224,7 @@ async fn explore(world: &mut ScenarioWorld, tests: Tests) -> StepResult {
         .running
         .insert(tokio::task::spawn_blocking(move || {
             let explore = |environment: &Arc<Environment>, request: &Request| {
-                let done = Outcomes::new();
-                rehearsal_explore::explore(environment, request, &done, &interrupt, &mut |_| {})
+                rehearsal_explore::explore(environment, request, None, &interrupt, &mut |_| {})
                     .map_err(|error| to_step_error(&error))
             };
             let Some(manifest) = manifest else {

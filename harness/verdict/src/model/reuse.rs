@@ -15,6 +15,9 @@ pub type Kind = Option<String>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reuse {
     pub kinds: BTreeSet<Kind>,
+    /// The kinds whose saved tests are valid, but not complete. The others get new control runs.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub resumed: BTreeSet<Kind>,
     /// The kinds that run although there are saved results, under the description of each cause.
     pub reruns: BTreeMap<String, BTreeSet<Kind>>,
     /// The kinds that are new, or that depend on something that has changed. They are tested first.
@@ -28,15 +31,28 @@ impl Reuse {
             && (load.against.is_none() || self.kinds.contains(&load.against))
     }
 
+    /// Returns the kinds whose saved tests are valid, whether or not they are complete.
+    pub fn valid_kinds(&self) -> BTreeSet<Kind> {
+        &self.kinds | &self.resumed
+    }
+
+    /// Returns whether the saved tests of `load` are valid.
+    pub fn keeps(&self, load: &Load) -> bool {
+        let is_valid = |kind| self.kinds.contains(kind) || self.resumed.contains(kind);
+        is_valid(&load.kind) && (load.against.is_none() || is_valid(&load.against))
+    }
+
     /// Makes `kind` run for the given `cause`.
     pub fn rerun(&mut self, kind: &Kind, cause: String) {
         self.kinds.remove(kind);
+        self.resumed.remove(kind);
         self.reruns.entry(cause).or_default().insert(kind.clone());
     }
 
     /// Leaves out the kinds that are not `is_tested`. With `--job`, those have only control runs.
     pub(crate) fn retain(&mut self, is_tested: impl Fn(&Kind) -> bool) {
         self.kinds.retain(&is_tested);
+        self.resumed.retain(&is_tested);
         self.reruns.retain(|_, kinds| {
             kinds.retain(&is_tested);
             !kinds.is_empty()
@@ -48,8 +64,9 @@ impl Reuse {
         let list = |kinds: &BTreeSet<Kind>| {
             let names = kinds.iter().flatten();
             let names: BTreeSet<_> = names.map(|kind| format!("`{}`", action_of(kind))).collect();
-            match (self.kinds.is_empty(), self.reruns.len()) {
-                (true, 1) | (false, 0) => "all tests".to_owned(),
+            let groups = [&self.kinds, &self.resumed].into_iter();
+            match groups.filter(|kinds| !kinds.is_empty()).count() + self.reruns.len() {
+                1 => "all tests".to_owned(),
                 _ if in_full => format!("the tests of {}", Vec::from_iter(names).join(", ")),
                 _ => format!("the tests of {}", short_list(names)),
             }
@@ -61,7 +78,12 @@ impl Reuse {
         let reruns = self.reruns.iter();
         let reruns = reruns.map(|(cause, kinds)| format!("{}, because {cause}", list(kinds)));
         let reused = reused.into_iter().map(|text| ("reused", text));
+        let resumed = (!self.resumed.is_empty()).then(|| {
+            let text = format!("{}, as far as an earlier run has got", list(&self.resumed));
+            ("resumed", text)
+        });
         reused
+            .chain(resumed)
             .chain(reruns.map(|text| ("run again", text)))
             .collect()
     }

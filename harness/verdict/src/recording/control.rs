@@ -327,12 +327,18 @@ impl FurtherControls {
 
     /// Takes the results of `other` for the loads that `is_kept`.
     pub(super) fn adopt(&self, other: &Self, is_kept: impl Fn(&Load) -> bool) {
-        let mut results = other.0.write().unwrap_or_else(PoisonError::into_inner);
-        for (id, result) in std::mem::take(&mut *results) {
+        for (id, result) in other.except(&BTreeSet::new()) {
             if is_kept(&id.load) {
                 self.insert(id, result);
             }
         }
+    }
+
+    /// Returns the results of all controls but the `known` ones.
+    pub(crate) fn except(&self, known: &BTreeSet<ControlId>) -> Results {
+        let results = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let new = results.iter().filter(|(id, _)| !known.contains(id));
+        new.map(|(id, runs)| (id.clone(), runs.clone())).collect()
     }
 
     pub(crate) fn ids(&self) -> Vec<ControlId> {

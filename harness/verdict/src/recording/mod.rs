@@ -1,4 +1,4 @@
-//! The evidence of one exploration, which is all that a verdict depends on.
+//! The evidence of one batch of a [journal](crate::journal), which is all that its verdicts depend on.
 //!
 //! A recording has facts and no results. It does not have the plan, the expected states or the
 //! outcomes, so a change to any rule shows when it is judged again.
@@ -8,6 +8,8 @@ pub mod shortfall;
 pub mod test;
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
 
 use rehearsal_core::evidence::{FileAccess, interned, is_default};
 use rehearsal_core::format::{self, NewerFormat, Version};
@@ -22,16 +24,12 @@ use crate::model::point::{Load, TestCase};
 use crate::model::request::Request;
 use crate::model::reuse::{Kind, Reuse};
 
-/// The name of the file in a run's directory. It has the JSON of a [`Recording`], compressed with gzip.
-pub const FILE: &str = "recording.json.gz";
-/// The version of the format. Increase it if an older recording would be read wrongly.
-const VERSION: u32 = 1;
-
-/// Everything that the runs of one exploration have shown.
+/// Everything that one run of the harness has seen, with the runs that it has reused.
 #[derive(Serialize, Deserialize)]
 pub struct Recording {
-    #[serde(default)]
-    version: Version<VERSION>,
+    /// Only a file in the first format has this.
+    #[serde(default, skip_serializing)]
+    version: Version<1>,
     pub manifest: SavedManifest,
     pub request: Request,
     pub first: FirstControls,
@@ -43,13 +41,15 @@ pub struct Recording {
     pub reuse: Reuse,
     pub further: FurtherControls,
     /// The fault-free runs in which several messages were submitted at once. Each load has two.
-    pub concurrent: Vec<(Load, TestRun)>,
+    pub concurrent: Vec<(Load, Arc<TestRun>)>,
+    /// A journal has a line for each test.
+    #[serde(default, skip_serializing)]
     pub tests: Vec<RecordedTest>,
     /// The code that makes each call, for the kinds of message that have a finding.
     pub sources: Vec<(Option<String>, Vec<SourcedCall>)>,
     /// The writes of all runs that were refused, or that have changed real files.
     pub file_access: FileAccess,
-    /// Whether every planned test is here. A run may have been interrupted, limited or resumed.
+    /// Whether every planned test is here or in an earlier batch. A run may have been interrupted or limited.
     pub is_complete: bool,
 }
 
@@ -82,26 +82,25 @@ impl Recording {
     }
 
     /// Takes from the `saved` recording all runs of the kinds that `reuse` lists.
-    pub fn adopt(&mut self, saved: Self, reuse: Reuse) {
+    pub(crate) fn adopt(&mut self, saved: &mut Self, reuse: Reuse) {
         let kinds = &reuse.kinds;
         let is_kept = |load: &Load| reuse.covers(load);
-        self.earlier = std::iter::once(saved.first).chain(saved.earlier).collect();
+        self.earlier = saved.all_first().cloned().collect();
         self.earlier.retain_mut(|controls| controls.retain(kinds));
         self.further.adopt(&saved.further, is_kept);
-        let concurrent = saved.concurrent.into_iter();
-        self.concurrent
-            .extend(concurrent.filter(|(load, _)| is_kept(load)));
-        for mut recorded in saved.tests {
-            if is_kept(&recorded.test.load()) {
-                recorded.is_reused = true;
-                self.tests.push(recorded);
-            }
+        // Tests that stay in `saved` need its concurrent runs, because its plan does.
+        let concurrent = saved.concurrent.iter().filter(|(load, _)| is_kept(load));
+        self.concurrent.extend(concurrent.cloned());
+        let is_moved = |recorded: &mut RecordedTest| is_kept(&recorded.test.load());
+        for mut recorded in saved.tests.extract_if(.., is_moved) {
+            recorded.is_reused = true;
+            self.tests.push(recorded);
         }
-        let sources = saved.sources.into_iter();
+        let sources = saved.sources.iter();
         self.sources
-            .extend(sources.filter(|(kind, _)| kinds.contains(kind)));
+            .extend(sources.filter(|(kind, _)| kinds.contains(kind)).cloned());
         if reuse.reruns.is_empty() {
-            self.file_access.extend(saved.file_access);
+            self.file_access.extend(saved.file_access.clone());
         } else {
             // A kind that runs again may no longer make its refused write.
             let controls = self.earlier.iter().flat_map(|one| one.fault_free.values());
@@ -160,17 +159,13 @@ impl Recording {
         is_new
     }
 
-    /// Returns the JSON. Its secrets are not masked yet.
-    pub fn to_json(&self) -> String {
-        interned::scope(|| serde_json::to_string(self)).expect("a recording is always serializable")
-    }
-
-    /// Reads the result of [`Self::to_json`].
-    ///
-    /// # Errors
-    /// If `json` is damaged, or is from a newer release.
-    pub fn from_json(json: &str) -> Result<Self, FormatError> {
-        parse(json, VERSION)
+    /// Returns the paths of the histories of all tests, from the run's directory.
+    pub fn histories(&self) -> impl Iterator<Item = &Path> {
+        let tests = self.tests.iter();
+        let last = tests.flat_map(|test| test.confirmation.iter().chain([&test.first]));
+        let attempts = last.flat_map(|last| last.damaged.as_deref().into_iter().chain([last]));
+        let runs = attempts.flat_map(|attempt| &attempt.run);
+        runs.map(|run| run.history.as_path())
     }
 }
 
@@ -178,17 +173,4 @@ impl Recording {
 pub(crate) fn parse<T: DeserializeOwned>(json: &str, version: u32) -> Result<T, FormatError> {
     format::check_json(json, version)?;
     Ok(interned::scope(|| serde_json::from_str(json))?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn another_version_is_told_apart_from_damage() {
-        let error = |json| Recording::from_json(json).err().unwrap();
-        assert!(matches!(error(r#"{"version":2}"#), FormatError::Newer(_)));
-        assert!(matches!(error(r#"{"version":1}"#), FormatError::Json(_)));
-        assert!(matches!(error("<html>"), FormatError::Json(_)));
-    }
 }

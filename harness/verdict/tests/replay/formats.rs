@@ -10,8 +10,8 @@ use rehearsal_core::ids::RunId;
 use rehearsal_report::{
     Destination, Explored, ReportKind, Reports, RerunCommand, RunInfo, TestCommand, Tested, add,
 };
+use rehearsal_verdict::Summary;
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
-use rehearsal_verdict::{Summary, analyze};
 
 use super::{CASES, read, rollout};
 
@@ -61,9 +61,9 @@ fn run_info() -> RunInfo {
 
 fn exploration(case: &str, name: &str, first: Option<&str>) -> Tested {
     let judge = |name| {
-        let recording = read(&path(case, name));
-        let manifest = Arc::new(recording.manifest.restore().unwrap());
-        (analyze(&manifest, &recording).unwrap(), recording.request)
+        let journal = read(&path(case, name));
+        let manifest = Arc::new(journal.newest.manifest.restore().unwrap());
+        (journal.analyze(&manifest).unwrap(), journal.newest.request)
     };
     let accepted = first.map(judge).map(|(analysis, request)| {
         let mut accepted = AcceptedFindings::default();

@@ -11,6 +11,7 @@
 )]
 
 mod formats;
+mod journal;
 mod rollout;
 mod score;
 
@@ -20,14 +21,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{env, fs, io, panic, thread};
 
-use flate2::read::GzDecoder;
+use flate2::read::MultiGzDecoder;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_report::{Explored, Section, TestCommand};
 use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile as _, parse};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
-use rehearsal_verdict::{Analysis, Basis, FaultKind, Recording, Summary, Trigger, analyze, damage};
+use rehearsal_verdict::{Analysis, Basis, FaultKind, Journal, Summary, Trigger, damage};
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cases");
 /// Every clone gets each version of each recording.
@@ -48,11 +49,11 @@ fn name_of(path: &Path) -> &str {
 }
 
 fn decompress(path: &Path) -> String {
-    io::read_to_string(GzDecoder::new(fs::File::open(path).unwrap())).unwrap()
+    io::read_to_string(MultiGzDecoder::new(fs::File::open(path).unwrap())).unwrap()
 }
 
-fn read(path: &Path) -> Recording {
-    Recording::from_json(&decompress(path))
+fn read(path: &Path) -> Journal {
+    Journal::parse(&decompress(path))
         .unwrap_or_else(|error| panic!("{} is stale: {error}", path.display()))
 }
 
@@ -66,25 +67,28 @@ fn replay(case: &Path) -> String {
             text += &rollout::replay(&path);
             continue;
         }
-        let recording = read(&path);
-        let manifest = Arc::new(recording.manifest.restore().unwrap());
+        let journal = read(&path);
+        let manifest = Arc::new(journal.newest.manifest.restore().unwrap());
         let _ = writeln!(
             text,
             "==== {} ({})",
             name_of(&path),
             manifest.path.display()
         );
-        match analyze(&manifest, &recording) {
+        match journal.analyze(&manifest) {
             Ok(analysis) => {
                 let missing: Vec<String> =
                     analysis.missing.iter().map(ToString::to_string).collect();
                 assert!(
-                    missing.is_empty() || !recording.is_complete,
+                    missing.is_empty() || !journal.newest.is_complete,
                     "{} is stale; record it again, because it lacks:\n{}",
                     path.display(),
                     missing.join("\n")
                 );
-                text += &report(&recording, &analysis, &mut accepted);
+                text += &report(&journal, &analysis, &mut accepted);
+                if journal::is_selected(&path) {
+                    journal::check_properties(&journal, &manifest, &analysis);
+                }
             }
             Err(error) => {
                 let help = error.help().unwrap_or_default();
@@ -96,14 +100,14 @@ fn replay(case: &Path) -> String {
 }
 
 fn report(
-    recording: &Recording,
+    journal: &Journal,
     analysis: &Analysis,
     accepted: &mut Option<AcceptedFindings>,
 ) -> String {
     let Analysis { plan, outcomes, .. } = analysis;
-    let run = GatedRun::new(plan, outcomes, &recording.request);
+    let run = GatedRun::new(plan, outcomes, &journal.newest.request);
     let report = Explored {
-        summary: Summary::new(plan, outcomes).with_shard(recording.request.shard),
+        summary: Summary::new(plan, outcomes).with_shard(journal.shard),
         rerun: TestCommand::Command(Vec::new()),
     };
     assert_nothing_is_hidden(&report);

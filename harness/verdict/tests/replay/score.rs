@@ -11,7 +11,7 @@ use std::sync::Arc;
 use comfy_table::Table;
 use comfy_table::presets::ASCII_MARKDOWN;
 use rehearsal_run::accepted::parse;
-use rehearsal_verdict::{DamageKey, Finding, Outcome, TestCase, analyze, damage, findings};
+use rehearsal_verdict::{DamageKey, Finding, Outcome, TestCase, damage, findings};
 use serde::Deserialize;
 
 use super::{CASES, list, name_of, read};
@@ -122,9 +122,9 @@ const COLUMNS: [&str; 10] = [
 /// Returns the numbers for [`COLUMNS`], and adds a row to `details` for each defect.
 fn score(case: &Path, details: &mut Table) -> [usize; COLUMNS.len()] {
     let labels: Labels = parse(&fs::read_to_string(case.join("labels.yaml")).unwrap()).unwrap();
-    let recording = read(&list(&case.join("recordings"))[0]);
-    let manifest = Arc::new(recording.manifest.restore().unwrap());
-    let analysis = analyze(&manifest, &recording).unwrap();
+    let journal = read(&list(&case.join("recordings"))[0]);
+    let manifest = Arc::new(journal.newest.manifest.restore().unwrap());
+    let analysis = journal.analyze(&manifest).unwrap();
     let shown = shown(&labels, &analysis.outcomes);
     let findings = findings(&analysis.plan, &analysis.outcomes);
     let mut by_defect: BTreeMap<&str, Vec<&Finding>> = BTreeMap::new();

@@ -7,13 +7,13 @@ use std::time::Instant;
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::text::plural;
-use rehearsal_explore::read_recording;
+use rehearsal_explore::read_journal;
 use rehearsal_gherkin::{Evidence, RunInfo};
 use rehearsal_manifest::Manifest;
 use rehearsal_report::{RecordedResults, TestCommand};
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::GatedRun;
-use rehearsal_verdict::{Effort, Missing, Recording};
+use rehearsal_verdict::{Effort, Journal, Missing};
 
 use super::scope::ScopeArguments;
 use super::{Conclusion, accept_command, print_findings, summarize, to_gate_error};
@@ -23,7 +23,7 @@ use crate::cli::{CommandError, Console, ManifestArgument};
 /// A run that was interrupted early lacks hundreds of tests.
 const MAX_LISTED: usize = 10;
 
-/// Judges the recording in the file at `path`.
+/// Judges the journal in the file at `path`.
 pub(in crate::cli) fn analyze(
     path: &Path,
     manifest: &ManifestArgument,
@@ -32,24 +32,25 @@ pub(in crate::cli) fn analyze(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let started = Instant::now();
-    let recording = read_recording(path).map_err(|error| {
+    let journal = read_journal(path).map_err(|error| {
         CommandError::invalid(miette::miette!(
-            help = "`rehearse explore` saves a recording at its end; pass the directory of that run, such as `reports/latest`",
+            help = "`rehearse explore` saves a recording after its control runs; pass the directory of that run, such as `reports/latest`",
             "{error}"
         ))
     })?;
-    let request = &recording.request;
-    if request.point.is_some() || request.shard.is_some() {
+    let request = &journal.newest.request;
+    if request.point.is_some() || journal.shard.is_some() {
         gate.files.reject("a run with `--point` or `--shard`")?;
     }
     let files = gate.files.open(manifest)?;
-    let system = Arc::new(restore(&recording, manifest, console)?);
-    if let Some(Shard { number, of }) = request.shard {
+    let system = Arc::new(restore(&journal, manifest, console)?);
+    if let Some(Shard { number, of }) = journal.shard {
         console.print(&format!(
             "this is shard {number}/{of}, so the verdict covers only its tests\n"
         ));
     }
-    let analysis = rehearsal_verdict::analyze(&system, &recording)
+    let analysis = journal
+        .analyze(&system)
         .map_err(|error| to_gate_error(&error.into(), sql, files.accepted.is_some()))?;
     let arguments = SystemArguments {
         manifest: manifest.clone(),
@@ -70,7 +71,7 @@ pub(in crate::cli) fn analyze(
     let report = summarize(
         &files,
         &run,
-        request.shard,
+        journal.shard,
         TestCommand::Command(rerun.concat()),
     );
     if !analysis.plan.tests.is_empty() {
@@ -110,18 +111,22 @@ pub(in crate::cli) fn analyze(
     conclusion.write(files, &info, &manifest.path(), None, console)
 }
 
-/// Returns the recorded manifest, with the `explore` section of the current one if there is one. The
-/// other sections decide how the system runs, which a recording cannot change.
-fn restore(
-    recording: &Recording,
-    argument: &ManifestArgument,
-    console: &mut Console,
-) -> Result<Manifest, CommandError> {
-    let mut manifest = recording.manifest.restore().map_err(|error| {
+pub(in crate::cli) fn recorded_manifest(journal: &Journal) -> Result<Manifest, CommandError> {
+    journal.newest.manifest.restore().map_err(|error| {
         CommandError::invalid(miette::Report::new(error).wrap_err(
             "the recorded manifest is not valid for this version; run `rehearse explore` again",
         ))
-    })?;
+    })
+}
+
+/// Returns the recorded manifest, with the `explore` section of the current one if there is one. The
+/// other sections decide how the system runs, which a recording cannot change.
+fn restore(
+    journal: &Journal,
+    argument: &ManifestArgument,
+    console: &mut Console,
+) -> Result<Manifest, CommandError> {
+    let mut manifest = recorded_manifest(journal)?;
     if !argument.is_available() {
         console.print(&format!(
             "analyzing {} with its recorded manifest\n",

@@ -138,7 +138,8 @@ impl<'a> ProgressPrinter<'a> {
         let mut text = self.describe_reuse(reuse);
         let status = "running the system without faults";
         match &self.bar {
-            _ if reuse.is_some_and(|reuse| reuse.reruns.is_empty()) => {}
+            _ if reuse.is_some_and(|reuse| reuse.reruns.is_empty() && reuse.resumed.is_empty()) => {
+            }
             Some(bar) => bar.set_message(status),
             None => _ = writeln!(text, "{status}"),
         }
