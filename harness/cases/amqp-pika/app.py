@@ -20,7 +20,7 @@ def plain(channel, delivery, _, body):
     try:
         work(body)
     except urllib.error.HTTPError as error:
-        return channel.basic_nack(delivery.delivery_tag, requeue=error.code >= 500)
+        return channel.basic_nack(delivery.delivery_tag, requeue=error.code >= 500 or error.code in (408, 429))
     channel.basic_ack(delivery.delivery_tag)
 
 

@@ -35,7 +35,7 @@ def request(method, url, content, headers=None):
     reply = connection.getresponse()
     status, body = reply.status, reply.read()
     connection.close()
-    if status >= 500:
+    if status >= 500 or status in (408, 429):
         raise ConnectionError(status)
     return status, body
 
