@@ -9,7 +9,12 @@ BROKER = "amqp://localhost:5672"
 
 async def ship(message):
     async with message.process(requeue=True):
-        await asyncio.to_thread(shop.ship, message.body.decode())
+        try:
+            await asyncio.to_thread(shop.ship_or_quarantine, message.body.decode())
+        except Exception:
+            # RabbitMQ delivers a requeued message again at once.
+            await asyncio.sleep(10)
+            raise
 
 
 async def work():

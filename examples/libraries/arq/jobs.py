@@ -14,6 +14,8 @@ async def ship(_context, reference):
 
 class WorkerSettings:
     functions = [ship]
+    # A crash uses up a try of every job in flight.
+    max_jobs = 10 if shop.IS_BROKEN else 1
 
 
 async def enqueue(reference):

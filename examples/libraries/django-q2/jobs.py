@@ -18,6 +18,6 @@ if sys.argv[1] == "serve":
     django.setup()
     from django_q.tasks import async_task
 
-    shop.serve(lambda reference: async_task("shop.ship", reference))
+    shop.serve(lambda reference: async_task("shop.ship_or_quarantine", reference))
 else:
     execute_from_command_line()

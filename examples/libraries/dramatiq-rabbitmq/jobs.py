@@ -8,7 +8,7 @@ dramatiq.set_broker(RabbitmqBroker(url="amqp://localhost:5672", confirm_delivery
 
 @dramatiq.actor(max_retries=6)
 def ship(reference):
-    shop.ship(reference)
+    shop.ship_or_quarantine(reference)
 
 
 def serve():

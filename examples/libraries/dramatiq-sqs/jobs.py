@@ -9,7 +9,7 @@ dramatiq.set_broker(SQSBroker(visibility_timeout=30))
 
 @dramatiq.actor(max_retries=6)
 def ship(reference):
-    shop.ship(reference)
+    shop.ship_or_quarantine(reference)
 
 
 def serve():

@@ -8,7 +8,7 @@ dramatiq.set_broker(RedisBroker())
 
 @dramatiq.actor(max_retries=6)
 def ship(reference):
-    shop.ship(reference)
+    shop.ship_or_quarantine(reference)
 
 
 def serve():

@@ -32,6 +32,12 @@ class ShipOrder implements Contracts\Queue\ShouldQueue
         });
     }
 
+    /** Laravel calls this after the last attempt, also if every attempt has killed the worker. */
+    public function failed(): void
+    {
+        database()->table('orders')->where(['reference' => $this->reference, 'status' => 'new'])->update(['status' => 'failed']);
+    }
+
     /** Returns whether the payment was accepted, and throws an error that is worth a retry. */
     private function charge(): bool
     {
@@ -44,7 +50,8 @@ class ShipOrder implements Contracts\Queue\ShouldQueue
             'timeout' => 5,
         ]]));
         $status = (int) explode(' ', $http_response_header[0] ?? 'no 500')[1];
-        return $status >= 500 ? throw new RuntimeException("the payment has failed with $status") : $status < 400;
+        $isTransient = $status >= 500 || in_array($status, [408, 429]);
+        return $isTransient ? throw new RuntimeException("the payment has failed with $status") : $status < 400;
     }
 }
 

@@ -24,7 +24,7 @@ async def work():
         @queue.entrypoint("ship")
         async def ship(job):
             try:
-                await asyncio.to_thread(shop.ship, job.payload.decode())
+                await asyncio.to_thread(shop.ship_or_quarantine, job.payload.decode())
             except Exception as error:
                 raise RetryRequested(timedelta(seconds=5)) from error
 

@@ -1,4 +1,5 @@
 import procrastinate
+from procrastinate.jobs import Status
 
 import shop
 
@@ -15,7 +16,11 @@ def ship(reference):
 @app.task
 async def retry_stalled(timestamp):
     for job in await app.job_manager.get_stalled_jobs():
-        await app.job_manager.retry_job(job)
+        # `retry_job` ignores the task's limit, so a job that kills its worker would run forever.
+        if job.attempts < shop.MAX_CRASHES:
+            await app.job_manager.retry_job(job)
+        else:
+            await app.job_manager.finish_job(job, status=Status.FAILED, delete_job=False)
 
 
 def serve():

@@ -5,7 +5,7 @@ import shop
 
 @task(queue="jobs")
 def ship(reference):
-    shop.ship(reference)
+    shop.ship_or_quarantine(reference)
 
 
 def serve():

@@ -1,5 +1,5 @@
 """The part of the Python shops that is the same for every library. Run it to create the tables."""
-import json, os, uuid
+import json, os, threading, uuid
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.error import HTTPError
@@ -9,9 +9,12 @@ import psycopg2
 
 DATABASE = "postgres://shop:shop@localhost:5432/shop"
 IS_BROKEN = os.environ.get("BROKEN") == "1"
+MAX_CRASHES = 3
+ONE_AT_A_TIME = threading.Lock()
 SCHEMA = """
 create table orders (reference text primary key, status text not null default 'new');
 create table stock (product text primary key, copies integer);
+create table unfinished (reference text primary key, starts integer not null);
 insert into stock values ('book', 100);
 """
 
@@ -20,6 +23,30 @@ insert into stock values ('book', 100);
 def transaction():
     with closing(psycopg2.connect(DATABASE)) as connection, connection:
         yield connection.cursor()
+
+
+def ship_or_quarantine(reference):
+    """Ships an order, unless it keeps killing the worker. Use this if the library counts no crashes."""
+    if IS_BROKEN:
+        # Bug: an order that kills the worker is delivered again forever.
+        return ship(reference)
+    # With one order in flight, a crash counts only against that order.
+    with ONE_AT_A_TIME:
+        with transaction() as database:
+            database.execute(
+                "insert into unfinished values (%s, 1) on conflict (reference) do update set starts = unfinished.starts + 1 returning starts",
+                [reference],
+            )
+            (starts,) = database.fetchone()
+            if starts > MAX_CRASHES:
+                database.execute("update orders set status = 'quarantined' where reference = %s and status = 'new'", [reference])
+                return
+        try:
+            ship(reference)
+        finally:
+            # Only a crash leaves the row behind, so the errors of an outage do not add up.
+            with transaction() as database:
+                database.execute("delete from unfinished where reference = %s", [reference])
 
 
 def ship(reference):
@@ -40,7 +67,7 @@ def charge(reference):
     try:
         urlopen(Request("http://payments.example.com/charges", body, headers), timeout=5).close()
     except HTTPError as error:
-        if error.code >= 500:
+        if error.code >= 500 or error.code in (408, 429):
             # Some libraries pickle the exception, which fails for an `HTTPError`.
             raise OSError(str(error)) from None
         return False

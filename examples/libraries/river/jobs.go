@@ -50,8 +50,13 @@ func runWorker(ctx context.Context, pool *pgxpool.Pool) error {
 	river.AddWorker(workers, river.WorkFunc(func(ctx context.Context, job *river.Job[ShipOrder]) error {
 		return ship(ctx, pool, job.Args.Order)
 	}))
+	// A crash uses up an attempt of every job in flight.
+	maxWorkers := 1
+	if isBroken {
+		maxWorkers = 10
+	}
 	jobs, err := river.NewClient(riverpgxv5.New(pool), &river.Config{
-		Queues:  map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 10}},
+		Queues:  map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: maxWorkers}},
 		Workers: workers,
 	})
 	if err != nil {

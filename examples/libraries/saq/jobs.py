@@ -11,7 +11,8 @@ async def ship(_context, reference):
     await asyncio.to_thread(shop.ship, reference)
 
 
-settings = {"queue": Queue.from_url(REDIS), "functions": [ship]}
+# A crash uses up an attempt of every job in flight.
+settings = {"queue": Queue.from_url(REDIS), "functions": [ship], "concurrency": 10 if shop.IS_BROKEN else 1}
 
 
 async def enqueue(reference):

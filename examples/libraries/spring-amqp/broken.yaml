@@ -9,7 +9,7 @@ dependencies:
 processes:
   shop:
     command: java -jar target/extracted/shop.jar
-    environment: { BROKEN: "1" }
+    environment: { BROKEN: "1", SPRING_RABBITMQ_LISTENER_SIMPLE_CONCURRENCY: "2" }
     listens: 8080
     ready_within: 1m
     consumes: broker

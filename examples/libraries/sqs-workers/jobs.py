@@ -7,7 +7,7 @@ queue = SQSEnv().queue("jobs")
 
 @queue.processor("ship")
 def ship(reference):
-    shop.ship(reference)
+    shop.ship_or_quarantine(reference)
 
 
 def serve():

@@ -11,7 +11,7 @@ broker = RedisStreamBroker("redis://localhost:6379").with_middlewares(SimpleRetr
 @broker.task(retry_on_error=True, max_retries=4)
 async def ship(reference):
     try:
-        await asyncio.to_thread(shop.ship, reference)
+        await asyncio.to_thread(shop.ship_or_quarantine, reference)
     except Exception:
         # Without a scheduler, a retry comes at once.
         await asyncio.sleep(120)

@@ -16,5 +16,5 @@ module Shop
   end
 end
 
-Delayed::Worker.max_attempts = 4
+Delayed::Worker.max_attempts = 5
 Delayed::Worker.destroy_failed_jobs = false

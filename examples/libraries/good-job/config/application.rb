@@ -17,4 +17,8 @@ module Shop
 end
 
 # GoodJob leaves retries to Active Job.
-ActiveSupport.on_load(:active_job) { retry_on StandardError, attempts: 4 }
+ActiveSupport.on_load(:active_job) do
+  # Turns a crash into an error of the next run, so that it counts as an attempt.
+  include GoodJob::ActiveJobExtensions::InterruptErrors
+  retry_on StandardError, attempts: 4, wait: 2.minutes
+end

@@ -17,4 +17,4 @@ module Shop
 end
 
 # Solid Queue leaves retries to Active Job.
-ActiveSupport.on_load(:active_job) { retry_on StandardError, attempts: 4 }
+ActiveSupport.on_load(:active_job) { retry_on StandardError, attempts: 4, wait: 2.minutes }

@@ -3,7 +3,7 @@ require "net/http"
 class ShipOrderJob < ActiveJob::Base
   BROKEN = ENV["BROKEN"] == "1"
 
-  sidekiq_options retry: 3 if defined?(Sidekiq)
+  sidekiq_options retry: 5 if defined?(Sidekiq)
 
   def perform(order)
     charge(order)

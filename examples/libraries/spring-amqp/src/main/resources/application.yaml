@@ -9,6 +9,8 @@ spring:
     publisher-confirm-type: simple
     listener:
       simple:
+        # A crash counts as a delivery of every message that the process has prefetched.
+        prefetch: 1
         # By default, a failed message is requeued at once, forever. This rejects it after six minutes.
         retry:
           enabled: true

@@ -13,7 +13,7 @@ import java.util.Map;
 import java.util.UUID;
 
 final class Shipping {
-    private static final boolean IS_BROKEN = "1".equals(System.getenv("BROKEN"));
+    static final boolean IS_BROKEN = "1".equals(System.getenv("BROKEN"));
     private static final HttpClient PAYMENTS = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
     static void ship(String reference) throws IOException, InterruptedException, SQLException {

@@ -23,8 +23,12 @@ public final class Shop {
                 .then((failure, operations) -> operations.reschedule(failure, Schedule.NEVER));
         var task = Tasks.oneTime("ship-order")
                 .onFailure(retryThenKeep)
+                // By default, the task of a dead process is revived without a limit.
+                .onDeadExecution(retryThenKeep::onFailure)
                 .execute((instance, context) -> shipOrder(instance.getId()));
-        var scheduler = Scheduler.create(Database.POOL, task).registerShutdownHook().build();
+        // A crash counts as a failure of every task in flight.
+        var threads = Shipping.IS_BROKEN ? 10 : 1;
+        var scheduler = Scheduler.create(Database.POOL, task).threads(threads).registerShutdownHook().build();
         scheduler.start();
         Api.serve(reference -> scheduler.scheduleIfNotExists(task.instance(reference), Instant.now()));
     }

@@ -6,6 +6,7 @@ import java.util.concurrent.TimeUnit;
 import org.jobrunr.configuration.JobRunr;
 import org.jobrunr.jobs.annotations.Job;
 import org.jobrunr.scheduling.BackgroundJob;
+import org.jobrunr.server.BackgroundJobServerConfiguration;
 import org.jobrunr.storage.StorageProviderUtils.DatabaseOptions;
 import org.jobrunr.storage.sql.postgres.PostgresStorageProvider;
 
@@ -17,9 +18,12 @@ public final class Shop {
             new PostgresStorageProvider(Database.POOL, DatabaseOptions.CREATE).close();
             return;
         }
+        // A crash uses up a retry of every job in flight.
+        var server = BackgroundJobServerConfiguration.usingStandardBackgroundJobServerConfiguration()
+                .andWorkerCount(Shipping.IS_BROKEN ? 10 : 1);
         JobRunr.configure()
                 .useStorageProvider(new PostgresStorageProvider(Database.POOL, DatabaseOptions.SKIP_CREATE))
-                .useBackgroundJobServer()
+                .useBackgroundJobServer(server)
                 .initialize();
         Executors.newSingleThreadScheduledExecutor().scheduleWithFixedDelay(Shop::exitIfStopped, 1, 1, TimeUnit.MINUTES);
         Api.serve(Shop::enqueue);

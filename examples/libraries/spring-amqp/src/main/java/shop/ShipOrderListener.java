@@ -22,7 +22,7 @@ public class ShipOrderListener {
         payments = RestClient.builder().baseUrl("http://payments.example.com").requestFactory(requests).build();
     }
 
-    @RabbitListener(queues = Shop.QUEUE, concurrency = "2")
+    @RabbitListener(queues = Shop.QUEUE)
     public void shipOrder(String reference) {
         // Bug: with a random key, the payment service cannot recognize a second attempt.
         var key = Shop.IS_BROKEN ? UUID.randomUUID().toString() : reference;

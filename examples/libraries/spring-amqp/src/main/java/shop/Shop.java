@@ -30,7 +30,8 @@ public class Shop {
 
     @Bean
     Queue queue() {
-        return QueueBuilder.durable(QUEUE).deadLetterExchange("").deadLetterRoutingKey(FAILED_QUEUE).build();
+        // Only a quorum queue counts the deliveries of a message that kills its consumer.
+        return QueueBuilder.durable(QUEUE).quorum().deliveryLimit(5).deadLetterExchange("").deadLetterRoutingKey(FAILED_QUEUE).build();
     }
 
     @Bean
