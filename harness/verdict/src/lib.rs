@@ -18,7 +18,9 @@
 //! | `fault` | The tests of each fault, and the words for them |
 //! | [`plan`] | [`TestPlan`]: the tests, and what they do not cover |
 //! | [`judge`] | An [`Outcome`] for each test, or a request for more time or for a control run |
-//! | `report` | The [`Finding`]s, the [`Summary`] and the result of the [`gate`] |
+//! | `cause` | The cause of some damage, its fix and its [`Owner`] |
+//! | `finding` | The [`Finding`]s, each of which needs one change |
+//! | `report` | The [`Summary`] and the result of the [`gate`] |
 //!
 //! [`analyze`] calls them in that order. [`model`] has the values that they share, [`compare`]
 //! compares two states, and [`timing`] says how long to wait. The result of a test in one word,
@@ -31,8 +33,10 @@
 
 mod analysis;
 pub mod behavior;
+mod cause;
 pub mod compare;
 mod fault;
+mod finding;
 #[cfg(test)]
 mod for_tests;
 pub mod journal;
@@ -45,7 +49,12 @@ pub mod rollout;
 pub mod timing;
 
 pub use analysis::{Analysis, Missing, add_concurrent_runs, analyze, judge_tests};
+pub use cause::Owner;
 pub use compare::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
+pub use finding::diagram::{Diagram, DiagramEvent, EventKind};
+pub use finding::place::{Location, Place};
+pub use finding::warning::Warning;
+pub use finding::{Explanation, Finding, Severity, findings};
 pub use journal::Journal;
 pub use judge::damage::{DamageKey, Damaged, Trigger, damage};
 pub use model::coverage::{Coverage, Gap, Obstacle};
@@ -59,12 +68,7 @@ pub use model::point::{BadField, CrashPoint, Phase, Site, TestCase, TestKey};
 pub use model::request::Request;
 pub use plan::TestPlan;
 pub use recording::Recording;
-pub use report::diagram::{Diagram, DiagramEvent, EventKind};
-pub use report::finding::{Explanation, Finding, Severity, findings};
 pub use report::gate;
-pub use report::place::{Location, Place};
 pub use report::reported::{Basis, FaultBasis, ReportedFinding, RolloutBasis, SharedProblems};
 pub use report::safety::{JobReport, Safety};
-pub use report::shape::Owner;
 pub use report::summary::{Effort, Summary};
-pub use report::warning::Warning;

@@ -25,6 +25,7 @@ use serde::Deserialize;
 use self::amount::{Amount, Excess};
 use self::renames::{Action, addresses, job_name, split_job};
 use crate::compare::{covers, with_current_masks};
+use crate::finding::{Finding, Piece, findings};
 use crate::judge::damage::{Damaged, Trigger, damage};
 use crate::model::effects::{Effect, Fate, updates};
 use crate::model::fault_kind::{FaultClass, FaultKind};
@@ -33,7 +34,6 @@ use crate::model::outcome::Outcome;
 use crate::model::point::TestCase;
 use crate::model::request::Request;
 use crate::plan::TestPlan;
-use crate::report::finding::{Finding, Piece, findings};
 
 /// The version of the accepted file's format.
 const VERSION: u32 = 1;

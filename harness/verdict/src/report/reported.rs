@@ -7,14 +7,14 @@ use rehearsal_manifest::Version;
 use rehearsal_manifest::presets::Shape;
 use rehearsal_run::Exit;
 
+use crate::cause::Owner;
 use crate::compare::Difference;
+use crate::finding::diagram::Diagram;
+use crate::finding::warning::Warning;
+use crate::finding::{Explanation, Severity};
 use crate::judge::damage::DamageKey;
 use crate::model::outcome::Outcome;
-use crate::report::diagram::Diagram;
-use crate::report::finding::{Explanation, Severity};
 use crate::report::gate::Status;
-use crate::report::shape::Owner;
-use crate::report::warning::Warning;
 
 /// One change that somebody should make, and what it means for the run.
 ///

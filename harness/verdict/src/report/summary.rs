@@ -7,14 +7,14 @@ use indexmap::{IndexMap, IndexSet};
 use rehearsal_core::ids::RoleName;
 use rehearsal_run::{Exit, Shard};
 
+use crate::finding::diagram::diagrams;
+use crate::finding::{Finding, Piece, findings};
 use crate::judge::damage::DamageKey;
 use crate::model::fault_kind::FaultKind;
 use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
 use crate::model::point::{TestCase, TestKey};
 use crate::plan::TestPlan;
-use crate::report::diagram::diagrams;
-use crate::report::finding::{Finding, Piece, findings};
 use crate::report::gate::{GateResult, Status};
 use crate::report::reported::{Basis, FaultBasis, ReportedFinding};
 use crate::report::safety::{self, JobReport};

@@ -16,12 +16,12 @@ use super::judge::{Doubt, Judged, Outcome};
 use super::problem::{Exception, Symptom};
 use super::recording::Request;
 use super::run::{Cut, Direction, Order, Script};
+use crate::cause::Owner;
 use crate::compare::DeviationKind;
 use crate::compare::with_current_masks;
-use crate::report::finding::Severity;
+use crate::finding::Severity;
 use crate::report::gate::Status;
 use crate::report::reported::{Basis, ReportedFinding, RolloutBasis, SharedProblems};
-use crate::report::shape::Owner;
 
 /// A finding shows this many problems of each run.
 const MAX_PROBLEMS: usize = 3;

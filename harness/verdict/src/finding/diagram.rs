@@ -9,11 +9,11 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::plural;
 use serde::{Deserialize, Serialize};
 
+use crate::cause::race::{Race, hold};
 use crate::fault::words::Scene;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Event, Flow, Source, short_name};
 use crate::model::outcome::Outcome;
-use crate::report::race::{Race, hold};
 
 /// The number of rows that a diagram keeps on each side of the fault, so that it fits on a screen.
 const CONTEXT: usize = 8;

@@ -5,11 +5,11 @@ use rehearsal_core::ids::Incarnation;
 use rehearsal_core::normalized::{Signature, StatementFacts, Verb};
 use rehearsal_manifest::presets::Shape;
 
+use crate::cause::{Cause, has_call, only};
 use crate::compare::{Difference, DifferenceKind, Direction, Extra, REPLIES};
 use crate::model::conflict::{actor, conflict, copied_read, is_read, is_write, uses};
 use crate::model::flow::{CallKind, Event, Flow, FlowCall, short_name, table_of};
 use crate::model::outcome::{Outcome, ReasonId};
-use crate::report::shape::{Cause, has_call, only};
 
 /// The two actors of one race test.
 pub(crate) struct Race<'a, 'o> {

@@ -3,10 +3,14 @@
 //! Each shape has a function that proves it. Advice follows from the shape, so a window gets none if no
 //! function or several of them match. Those for races are in `race`.
 
+pub(crate) mod kafka;
+pub(crate) mod race;
+
 use rehearsal_core::normalized::{Signature, Verb};
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
+use crate::cause::race::Race;
 use crate::compare::{Difference, DifferenceKind, Direction, Extra};
 use crate::judge::damage::Window;
 use crate::model::conflict::{conflict, is_read, uses};
@@ -14,7 +18,6 @@ use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Event, Flow, FlowCall};
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
-use crate::report::race::Race;
 
 /// The reasons that show a shape by themselves. The call that got the fault is then to blame.
 const EVIDENT_SHAPES: [(ReasonId, Shape); 3] = [
@@ -813,7 +816,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
     }
 }
 
-pub(super) fn has_call<'e>(events: impl IntoIterator<Item = &'e Event>, call: &FlowCall) -> bool {
+fn has_call<'e>(events: impl IntoIterator<Item = &'e Event>, call: &FlowCall) -> bool {
     events.into_iter().any(|event| {
         matches!(event, Event::Call { by, call: made, .. }
             if by.role == call.process && call.call.covers(made))

@@ -1,0 +1,230 @@
+//! A window with its cause and its evidence, and the rules by which it explains another.
+
+use std::collections::{BTreeSet, HashMap};
+
+use rehearsal_core::normalized::Signature;
+use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::presets::Shape;
+
+use super::rank::Rank;
+use super::warning::{self, Warning};
+use crate::cause::{Diagnosis, Owner};
+use crate::compare::Difference;
+use crate::judge::damage::{Damaged, Window, windows};
+use crate::model::fault_kind::FaultKind::Race;
+use crate::model::flow::{Flow, FlowCall};
+use crate::model::mark::Mark;
+use crate::model::outcome::Outcome;
+use crate::model::point::{TestCase, TestKey};
+
+/// A window that is, or will be, a part of a finding.
+pub(super) struct Member<'a> {
+    pub(super) flow: &'a Flow,
+    pub(super) window: Window<'a>,
+    /// The index of the outcome of each test of the window.
+    pub(super) tests: Vec<usize>,
+    /// The same for the tests of a race that come from one window. Each is a member by itself, because
+    /// two neighboring holds can show different races.
+    pub(super) series: usize,
+    pub(super) diagnosis: Diagnosis<'a>,
+    pub(super) rank: Rank,
+    pub(super) job: String,
+    /// One for each test of the window.
+    pub(super) warnings: Vec<Option<Warning>>,
+}
+
+/// Returns the windows of one kind of message, each with its cause and its evidence. `indexes` has the
+/// position of each test in `outcomes`.
+pub(super) fn members<'a>(
+    flow: &'a Flow,
+    flows: &[Flow],
+    outcomes: &'a [Outcome],
+    indexes: &HashMap<TestKey, usize>,
+    logs: &BTreeSet<&str>,
+) -> Vec<Member<'a>> {
+    let mut members = Vec::new();
+    for (series, mut window) in windows(flow, outcomes).into_iter().enumerate() {
+        if matches!(window.key.state, Damaged::Reason(_)) {
+            // A reason goes with the differences of its test, so it needs no finding of its own.
+            window.tests.retain(|test| test.differences.is_empty());
+        }
+        let length = if window.trigger.fault == Race {
+            1
+        } else {
+            usize::MAX
+        };
+        for tests in window.tests.chunks(length) {
+            let part = Window {
+                tests: tests.to_vec(),
+                ..window.clone()
+            };
+            members.push(Member {
+                flow,
+                series,
+                tests: tests
+                    .iter()
+                    .map(|outcome| indexes[&outcome.test.key()])
+                    .collect(),
+                diagnosis: Diagnosis::new(flow, &part),
+                rank: Rank::of(flow, &part, logs),
+                job: flow.job_at(&part.example().test),
+                warnings: Vec::new(),
+                window: part,
+            });
+        }
+    }
+    let unavoidable = members.iter().filter(|member| member.is_unavoidable());
+    let lost: BTreeSet<usize> = unavoidable
+        .flat_map(|member| member.tests.clone())
+        .collect();
+    for member in &mut members {
+        let is_repeated_mail = member.is_repeated_mail();
+        let warnings = member
+            .window
+            .tests
+            .iter()
+            .zip(&member.tests)
+            .map(|(outcome, index)| {
+                let is_lost_by_library = lost.contains(index);
+                let context = warning::Context {
+                    is_lost_by_library,
+                    is_repeated_mail,
+                };
+                warning::find(outcome, &member.window.key, context, flows)
+            });
+        member.warnings = warnings.collect();
+    }
+    members
+}
+
+impl Member<'_> {
+    /// Returns whether both windows open together, so that the same call has made their damage possible.
+    pub(super) fn opens_with(&self, later: &Member<'_>) -> bool {
+        self.tests[0] == later.tests[0]
+    }
+
+    /// Returns whether `later` has the cause of this member, which comes before it in a finding.
+    pub(super) fn explains(&self, later: &Member<'_>) -> bool {
+        let is_comparable = self.window.key.process == later.window.key.process
+            && self.is_inconclusive() == later.is_inconclusive()
+            && self.is_race() == later.is_race()
+            // The same fix ends all repeats of a mail, apart from the last.
+            && (self.is_warning() == later.is_warning() || later.is_repeated_mail() || self.is_repeated_mail());
+        if !is_comparable {
+            return false;
+        }
+        if self.is_race() {
+            return self.series == later.series
+                && (later.diagnosis.cause.is_none() || self.blames_call_of(later));
+        }
+        self.window.key == later.window.key && self.advice_fits(later) && self.is_at_calls_of(later)
+    }
+
+    /// Returns whether both have a cause, and blame the same code.
+    pub(super) fn blames_call_of(&self, other: &Member<'_>) -> bool {
+        let causes = self.diagnosis.cause.zip(other.diagnosis.cause);
+        causes.is_some_and(|((_, one), (_, two))| is_same_code(one, two))
+    }
+
+    /// Returns whether the cause and the fix of this member are right for `later` too.
+    fn advice_fits(&self, later: &Member<'_>) -> bool {
+        let shape = self.diagnosis.shape();
+        // Neither a library's setting nor a retry saves a job that cannot succeed.
+        let needs_success = self.is_known_window() || shape == Some(Shape::ErrorNotRetried);
+        if later.dooms_job() && !self.dooms_job() && needs_success {
+            return false;
+        }
+        match later.diagnosis.shape() {
+            None => true,
+            later_shape => {
+                shape == later_shape && self.is_known_window() == later.is_known_window()
+            }
+        }
+    }
+
+    /// Returns whether the faults of both members hit the same part of their flow.
+    fn is_at_calls_of(&self, later: &Member<'_>) -> bool {
+        let flow = self.flow;
+        match (&self.window.positions, &later.window.positions) {
+            // A job that cannot succeed loses its work for a reason of its own, unless a crash at
+            // each of those calls would lose it too.
+            (Some(outer), Some(inner)) if self.dooms_job() != later.dooms_job() => {
+                outer.contains(inner.start()) && outer.contains(inner.end())
+            }
+            (Some(first), Some(second)) => {
+                let overlaps = first.start() <= second.end() && second.start() <= first.end();
+                // A loop has the same window once in each iteration.
+                let calls = |window: &Window<'_>| {
+                    window
+                        .bounds(flow)
+                        .map(|bound| bound.map(|flow_call| &flow_call.call))
+                };
+                overlaps || calls(&self.window) == calls(&later.window)
+            }
+            // Neither fault is at a call of the flow, as with a restart before the workload.
+            (None, None) => self.window.trigger == later.window.trigger,
+            (Some(_), None) | (None, Some(_)) => false,
+        }
+    }
+
+    pub(super) fn is_inconclusive(&self) -> bool {
+        self.window.key.kind == Mark::Inconclusive
+    }
+
+    pub(super) fn is_known_window(&self) -> bool {
+        matches!(self.diagnosis.owner, Owner::Library { .. })
+    }
+
+    fn dooms_job(&self) -> bool {
+        self.window.trigger.fault.dooms_job()
+    }
+
+    pub(super) fn is_race(&self) -> bool {
+        self.window.trigger.fault == Race
+    }
+
+    pub(super) fn is_warning(&self) -> bool {
+        self.warnings.iter().all(Option::is_some)
+    }
+
+    pub(super) fn is_unavoidable(&self) -> bool {
+        matches!(
+            self.diagnosis.owner,
+            Owner::Library {
+                is_unavoidable: true,
+                ..
+            }
+        )
+    }
+
+    fn is_repeated_mail(&self) -> bool {
+        matches!(self.diagnosis.owner, Owner::TradeOff { .. })
+            && self
+                .window
+                .difference()
+                .is_some_and(|difference| is_mail(self.flow, difference))
+    }
+
+    pub(super) fn example(&self) -> &TestCase {
+        &self.window.example().test
+    }
+
+    pub(super) fn target(&self) -> Option<&FlowCall> {
+        self.flow.target(self.example())
+    }
+}
+
+/// A service speaks HTTP or SMTP, and only the calls of SMTP are actions.
+fn is_mail(flow: &Flow, difference: &Difference) -> bool {
+    let mut calls = flow.calls.iter().filter(|call| call.writes(difference));
+    difference.store_kind == StoreKind::Requests
+        && calls.any(|call| matches!(call.call.signature, Signature::Action { .. }))
+}
+
+/// Returns whether two calls are equal, and are not known to come from different lines.
+pub(super) fn is_same_code(one: &FlowCall, other: &FlowCall) -> bool {
+    let sources = one.source.as_ref().zip(other.source.as_ref());
+    one.process == other.process
+        && one.call == other.call
+        && sources.is_none_or(|(one, other)| one == other)
+}
