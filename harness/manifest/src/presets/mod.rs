@@ -4,6 +4,7 @@
 //! library's queues to the manifest before it is validated.
 
 mod expand;
+mod shape;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 pub(crate) use self::expand::{Libraries, expand};
+pub use self::shape::Shape;
 use crate::error::problem::ManifestErrorKind;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
@@ -142,96 +144,6 @@ pub struct KnownWindow {
     /// Whether no setting closes the window. A finding in it is then only a warning.
     #[serde(default)]
     pub unavoidable: bool,
-}
-
-/// A common kind of bug. `rehearse explain` has a page for each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Shape {
-    /// The message leaves its queue before the work is done.
-    AcknowledgedTooEarly,
-    /// A write marks the work as done before it is.
-    MarkedTooEarly,
-    /// Two writes to one store are not in one transaction.
-    TwoWrites,
-    /// A write is committed, but the job that belongs to it is never enqueued.
-    CommitWithoutEnqueue,
-    /// A write takes effect again if it is repeated.
-    NotIdempotent,
-    /// A claim or lock outlives the process that took it.
-    ClaimNotReleased,
-    /// A call fails, and neither it nor its job is tried again.
-    ErrorNotRetried,
-    /// A call waits for its reply without a time limit.
-    NoTimeout,
-    /// A job that cannot succeed keeps later jobs from running.
-    BlockedQueue,
-    /// A worker stays alive after an outage, but does no more work.
-    NotResumed,
-    /// Two actors read a value, and each writes back its own change.
-    LostUpdate,
-    /// An actor acts on a condition that another one has changed.
-    CheckThenAct,
-    /// Two actors each miss the other's uncommitted write.
-    WriteSkew,
-    /// A job can run before the data that it needs is committed.
-    EnqueueBeforeCommit,
-    /// A slow actor replaces a newer value with an older one.
-    StaleOverwrite,
-    /// A job writes back a copy that it got in its arguments.
-    StaleArgument,
-    /// Two actors wait for each other, and the one that is aborted does not recover.
-    Deadlock,
-    /// A reader remembers its position, and passes a row that is committed late.
-    SkippedCommit,
-}
-
-impl Shape {
-    /// All shapes, in the order in which `rehearse explain` lists them.
-    pub const ALL: [Self; 18] = [
-        Self::AcknowledgedTooEarly,
-        Self::MarkedTooEarly,
-        Self::TwoWrites,
-        Self::CommitWithoutEnqueue,
-        Self::NotIdempotent,
-        Self::ClaimNotReleased,
-        Self::ErrorNotRetried,
-        Self::NoTimeout,
-        Self::BlockedQueue,
-        Self::NotResumed,
-        Self::LostUpdate,
-        Self::CheckThenAct,
-        Self::WriteSkew,
-        Self::EnqueueBeforeCommit,
-        Self::StaleOverwrite,
-        Self::StaleArgument,
-        Self::Deadlock,
-        Self::SkippedCommit,
-    ];
-
-    /// Returns the stable ID, such as `not-idempotent`.
-    pub fn id(self) -> &'static str {
-        match self {
-            Self::AcknowledgedTooEarly => "acknowledged-too-early",
-            Self::MarkedTooEarly => "marked-too-early",
-            Self::TwoWrites => "two-writes",
-            Self::CommitWithoutEnqueue => "commit-without-enqueue",
-            Self::NotIdempotent => "not-idempotent",
-            Self::ClaimNotReleased => "claim-not-released",
-            Self::ErrorNotRetried => "error-not-retried",
-            Self::NoTimeout => "no-timeout",
-            Self::BlockedQueue => "blocked-queue",
-            Self::NotResumed => "not-resumed",
-            Self::LostUpdate => "lost-update",
-            Self::CheckThenAct => "check-then-act",
-            Self::WriteSkew => "write-skew",
-            Self::EnqueueBeforeCommit => "enqueue-before-commit",
-            Self::StaleOverwrite => "stale-overwrite",
-            Self::StaleArgument => "stale-argument",
-            Self::Deadlock => "deadlock",
-            Self::SkippedCommit => "skipped-commit",
-        }
-    }
 }
 
 /// A preset as one dependency uses it.

@@ -74,7 +74,7 @@ pub(crate) fn body(details: Details<'_>, rerun: String) -> String {
     let when = Part::new("when", [shorten_sql(when)], 1);
     let mut place = Part::new("where", place.iter().map(|code| shorten_sql(code)), 1).cut();
     let calls = Part::new("calls", conflicts, if cause.is_none() { 2 } else { 0 }).cut();
-    let mut cause = Part::new("cause", cause.as_deref().map(shorten_sql), 1);
+    let mut cause = Part::new("cause", cause, 1);
     if let Some((line, shape)) = cause.lines.first_mut().zip(shape) {
         *line = format!("{line} (rehearse explain {})", shape.id());
     }

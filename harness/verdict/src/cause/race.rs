@@ -1,27 +1,24 @@
-//! Finds the cause of a race. Each cause is a function that proves it from the footprints of the two
-//! actors' calls.
+//! Tells the calls of the two actors in a race apart, and finds those that conflict.
 
 use rehearsal_core::ids::Incarnation;
-use rehearsal_core::normalized::{Signature, StatementFacts, Verb};
-use rehearsal_manifest::presets::Shape;
+use rehearsal_core::normalized::{StatementFacts, Verb};
 
-use crate::cause::{Cause, has_call, only};
-use crate::compare::{Difference, DifferenceKind, Direction, Extra, REPLIES};
-use crate::model::conflict::{actor, conflict, copied_read, is_read, is_write, uses};
+use crate::compare::{Difference, DifferenceKind, Direction};
+use crate::model::conflict::{actor, conflict, is_read, is_write, uses};
 use crate::model::flow::{CallKind, Event, Flow, FlowCall, short_name, table_of};
-use crate::model::outcome::{Outcome, ReasonId};
+use crate::model::outcome::Outcome;
 
 /// The two actors of one race test.
 pub(crate) struct Race<'a, 'o> {
-    flow: &'a Flow,
-    outcome: &'o Outcome,
+    pub(super) flow: &'a Flow,
+    pub(super) outcome: &'o Outcome,
     pub(crate) held: &'a FlowCall,
     /// The calls that the held actor has made before the hold.
-    before: Vec<&'a FlowCall>,
+    pub(super) before: Vec<&'a FlowCall>,
     /// The held call, and the rest of its actor's own calls.
-    rest: Vec<&'a FlowCall>,
+    pub(super) rest: Vec<&'a FlowCall>,
     /// The calls that other actors have made during the hold.
-    others: Vec<FlowCall>,
+    pub(super) others: Vec<FlowCall>,
 }
 
 /// Returns the positions of the events between the first fault and the release of the `held` call.
@@ -82,27 +79,6 @@ impl<'a, 'o> Race<'a, 'o> {
         })
     }
 
-    /// Returns the cause that the first of `differences` proves for which exactly one does.
-    pub(crate) fn cause(&self, differences: &[&Difference]) -> Option<Cause<'a>> {
-        // The request's own job is then the other actor, which explains whatever it has seen or written.
-        if let Some(cause) = self.enqueue_before_commit() {
-            return Some(cause);
-        }
-        if self.outcome.has_reason(ReasonId::UniqueViolation) {
-            return Some((Shape::CheckThenAct, self.open_check()?));
-        }
-        differences.iter().find_map(|damage| {
-            only([
-                self.stale_argument(damage),
-                self.lost_update(damage),
-                self.stale_overwrite(damage),
-                self.check_then_act(damage),
-                self.write_skew(damage),
-                self.skipped_commit(damage),
-            ])
-        })
-    }
-
     /// Returns the calls of the held actor and those of the others that conflict with each other.
     pub(crate) fn conflicts(&self) -> [Vec<&FlowCall>; 2] {
         let own = || self.before.iter().chain(&self.rest).copied();
@@ -132,31 +108,21 @@ impl<'a, 'o> Race<'a, 'o> {
         (!own.is_empty()).then(|| [format!("held: {own}"), format!("meanwhile: {theirs}")])
     }
 
-    fn is_contended(&self, call: &FlowCall) -> bool {
+    pub(super) fn is_contended(&self, call: &FlowCall) -> bool {
         self.others.iter().any(|other| conflict(call, other))
     }
 
-    fn reads(&self) -> impl DoubleEndedIterator<Item = &'a FlowCall> {
+    pub(super) fn reads(&self) -> impl DoubleEndedIterator<Item = &'a FlowCall> {
         self.before.iter().copied().filter(|call| is_read(call))
     }
 
     /// Returns the last read whose state another actor has written since.
-    fn outdated_read(&self) -> Option<&'a FlowCall> {
+    pub(super) fn outdated_read(&self) -> Option<&'a FlowCall> {
         self.reads().rfind(|read| self.is_contended(read))
     }
 
-    /// Returns the first read whose state the actor has yet to write, and another actor has used. The
-    /// calls do not show which of several reads is the check, but a lock before the first covers all.
-    fn open_check(&self) -> Option<&'a FlowCall> {
-        self.reads().find(|read| {
-            self.rest.iter().any(|write| {
-                conflict(read, write) && (self.is_contended(read) || self.is_contended(write))
-            })
-        })
-    }
-
     /// Returns the call that replaces the damaged value after the hold. An `insert` replaces nothing.
-    fn overwrite(&self, damage: &Difference) -> Option<&'a FlowCall> {
+    pub(super) fn overwrite(&self, damage: &Difference) -> Option<&'a FlowCall> {
         let table = table_of(damage).unwrap_or_default();
         let replaces = |statement: &StatementFacts| {
             statement.updated.contains_key(&table) || statement.verb != Verb::Insert
@@ -175,176 +141,12 @@ impl<'a, 'o> Race<'a, 'o> {
         })
     }
 
-    /// A job of the actor has used state that the actor had yet to write or to commit.
-    fn enqueue_before_commit(&self) -> Option<Cause<'a>> {
-        let is_enqueue = |call: &&FlowCall| {
-            call.kind == CallKind::Enqueue
-                && (call.call.dependency != self.held.call.dependency || self.is_in_database())
-        };
-        let events = self.outcome.sequence.as_slice();
-        let (during, holder) = hold(events, self.held)?;
-        if let Some(enqueue) = self.before.iter().copied().rfind(is_enqueue)
-            && self.has_overtaken(enqueue, &self.rest, &events[during])
-        {
-            return Some((Shape::EnqueueBeforeCommit, enqueue));
-        }
-        // A job that is enqueued only after the hold can still win its race by chance.
-        let position = |own: &FlowCall| {
-            events.iter().rposition(|event| {
-                matches!(event, Event::Call { by, call, .. } if *by == holder && own.call.covers(call))
-            })
-        };
-        let last = self
-            .rest
-            .iter()
-            .rposition(|call| is_write(call) && call.kind != CallKind::Enqueue)?;
-        let is_enqueue = |call: &&FlowCall| call.kind == CallKind::Enqueue;
-        let first = self.rest[..last].iter().rposition(is_enqueue)?;
-        let (enqueue, pending) = self.rest[first..=last].split_first()?;
-        let meanwhile = events.get(position(enqueue)?..position(self.rest[last])?)?;
-        let is_job_damaged = self.outcome.differences.iter().all(|damage| {
-            self.jobs_of(enqueue)
-                .any(|call| is_write(call) && call.writes(damage))
-        });
-        (is_job_damaged && self.has_overtaken(enqueue, pending, meanwhile))
-            .then_some((Shape::EnqueueBeforeCommit, *enqueue))
-    }
-
-    /// Returns the calls of the jobs that follow `enqueue` without faults.
-    fn jobs_of(&self, enqueue: &FlowCall) -> impl Iterator<Item = &'a FlowCall> {
-        let later = self
-            .flow
-            .calls
-            .iter()
-            .skip_while(|call| !std::ptr::eq(*call, enqueue));
-        later
-            .skip_while(|call| !call.kind.is_delivery())
-            .filter(|call| {
-                (call.kind == CallKind::Enqueue || !self.flow.is_library_call(call))
-                    && !self.rest.iter().any(|own| std::ptr::eq(*own, *call))
-            })
-    }
-
-    /// Returns whether `events` have a call of the job of `enqueue` that conflicts with a `pending` write.
-    fn has_overtaken(&self, enqueue: &FlowCall, pending: &[&FlowCall], events: &[Event]) -> bool {
-        self.jobs_of(enqueue).any(|call| {
-            has_call(events, call)
-                && pending
-                    .iter()
-                    .any(|write| is_write(write) && conflict(write, call))
-        })
-    }
-
-    /// A job writes a record that only the actor which enqueued it has read.
-    fn stale_argument(&self, damage: &Difference) -> Option<Cause<'a>> {
-        let read = copied_read(self.flow, self.outcome.test.site.crash_point()?)?;
-        self.is_contended(self.overwrite(damage)?)
-            .then_some((Shape::StaleArgument, read))
-    }
-
-    /// The actor reads the damaged record, another one uses it, and the first writes it back.
-    fn lost_update(&self, damage: &Difference) -> Option<Cause<'a>> {
-        let read = self.reads().rfind(|read| uses(read, damage))?;
-        // After a locking read, it is the other actor that writes an outdated value.
-        let is_locked = read.call.facts.statements().iter().any(|one| one.locks);
-        (!is_locked && self.is_contended(self.overwrite(damage)?))
-            .then_some((Shape::LostUpdate, read))
-    }
-
-    /// The actor copies a value to the damaged record, and its source has changed since.
-    fn stale_overwrite(&self, damage: &Difference) -> Option<Cause<'a>> {
-        self.overwrite(damage)?;
-        let is_copy =
-            !self.reads().any(|read| uses(read, damage)) && self.stale_argument(damage).is_none();
-        Some((
-            Shape::StaleOverwrite,
-            self.outdated_read().filter(|_| is_copy)?,
-        ))
-    }
-
-    /// The actor has decided on a read, and then does what a current read would have ruled out.
-    fn check_then_act(&self, damage: &Difference) -> Option<Cause<'a>> {
-        let is_act = match damage.kind {
-            DifferenceKind::Duplicate => true,
-            DifferenceKind::Unexpected => damage.extra != Some(Extra::Undeleted),
-            DifferenceKind::Changed => {
-                self.overwrite(damage).is_none()
-                    && (damage.direction() == Direction::TooMuch
-                        || self.rest.iter().any(|call| uses(call, damage)))
-            }
-            // Only a transaction hides a write from the other actor.
-            DifferenceKind::Missing => self.is_replaced(damage) || !self.is_in_database(),
-            DifferenceKind::MissingExpiry => false,
-        };
-        let acts = self
-            .rest
-            .iter()
-            .any(|call| call.kind != CallKind::Read || is_write(call));
-        let own = self.reads().rfind(|read| {
-            uses(read, damage)
-                && self
-                    .rest
-                    .iter()
-                    .any(|write| conflict(read, write) && self.is_contended(write))
-        });
-        let check = own
-            .or_else(|| self.open_check())
-            .or_else(|| self.outdated_read())?;
-        (is_act && acts).then_some((Shape::CheckThenAct, check))
-    }
-
-    /// Each actor has missed the other's uncommitted write, so neither took the last step.
-    fn write_skew(&self, damage: &Difference) -> Option<Cause<'a>> {
-        let mut writes = self
-            .before
-            .iter()
-            .chain(&self.rest)
-            .filter(|call| is_write(call));
-        let is_mutual = writes.any(|write| {
-            self.others
-                .iter()
-                .any(|other| is_read(other) && conflict(write, other))
-        });
-        let is_skipped = damage.kind == DifferenceKind::Missing
-            && damage.store != REPLIES
-            && self.is_in_database()
-            && !self.is_replaced(damage);
-        Some((
-            Shape::WriteSkew,
-            self.outdated_read().filter(|_| is_mutual && is_skipped)?,
-        ))
-    }
-
-    /// A row has got its number, but is committed only after a later one. A reader that marks no rows has
-    /// processed the later one by then, and so has moved past the first.
-    fn skipped_commit(&self, damage: &Difference) -> Option<Cause<'a>> {
-        let commit = self
-            .rest
-            .iter()
-            .find(|call| matches!(call.call.signature, Signature::Commit(_)))?;
-        let insert = self
-            .before
-            .iter()
-            .find(|call| call.call.facts.inserts() && conflict(call, commit))?;
-        let mut later = self.others.iter();
-        later.find(|other| other.call.facts.inserts() && conflict(insert, other))?;
-        let work =
-            later.find(|other| other.process != insert.process && other.kind != CallKind::Read)?;
-        let calls = || self.flow.calls_of(work.process.as_str());
-        let is_cursor = calls()
-            .all(|call| !call.kind.is_delivery() && (is_read(call) || !conflict(call, insert)));
-        let is_missed =
-            damage.direction() == Direction::TooLittle && calls().any(|call| uses(call, damage));
-        let query = calls().find(|call| conflict(call, insert))?;
-        (is_cursor && is_missed).then_some((Shape::SkippedCommit, query))
-    }
-
-    fn is_in_database(&self) -> bool {
+    pub(super) fn is_in_database(&self) -> bool {
         self.flow.databases.contains(&self.held.call.dependency)
     }
 
     /// Returns whether the test has another record in place of the missing one.
-    fn is_replaced(&self, missing: &Difference) -> bool {
+    pub(super) fn is_replaced(&self, missing: &Difference) -> bool {
         self.outcome.differences.iter().any(|other| {
             other.store == missing.store
                 && matches!(
@@ -357,9 +159,13 @@ impl<'a, 'o> Race<'a, 'o> {
 
 #[cfg(test)]
 mod tests {
+    use rehearsal_core::normalized::Signature;
+
     use super::*;
+    use crate::cause::find;
     use crate::compare::DifferenceKind::{Changed, Duplicate, Missing, Unexpected};
     use crate::for_tests::{events, failed, flow, status, test, then_calls};
+    use crate::judge::damage::windows;
     use crate::model::fault_kind::FaultKind;
 
     /// Holds the last of `calls` while another actor makes `others`.
@@ -376,10 +182,8 @@ mod tests {
     }
 
     fn describe(flow: &Flow, outcome: &Outcome) -> String {
-        let cause = Race::new(flow, outcome)
-            .unwrap()
-            .cause(&[&outcome.differences[0]]);
-        cause.map_or_default(|(shape, call)| format!("{} {}", shape.id(), call.call))
+        let cause = find(flow, &windows(flow, std::slice::from_ref(outcome))[0]);
+        cause.map_or_default(|cause| format!("{} {}", cause.shape.id(), cause.blamed.unwrap().call))
     }
 
     #[test]

@@ -264,7 +264,7 @@ impl<'a> Group<'a> {
                 || one
                     .diagnosis
                     .cause
-                    .is_some_and(|(_, call)| call.source.is_some()));
+                    .is_some_and(|cause| cause.blamed.is_some_and(|call| call.source.is_some())));
         // A hold that conflicts with nothing has only lined up the actors of another race.
         let is_side_effect = |member: &Member<'_>| {
             let race = race::Race::new(member.flow, member.window.example());

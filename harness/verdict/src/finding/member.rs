@@ -123,7 +123,12 @@ impl Member<'_> {
     /// Returns whether both have a cause, and blame the same code.
     pub(super) fn blames_call_of(&self, other: &Member<'_>) -> bool {
         let causes = self.diagnosis.cause.zip(other.diagnosis.cause);
-        causes.is_some_and(|((_, one), (_, two))| is_same_code(one, two))
+        causes.is_some_and(|(one, two)| match (one.blamed, two.blamed) {
+            (Some(one), Some(two)) => is_same_code(one, two),
+            // A cause that blames no call is about the whole job.
+            (None, None) => one.shape == two.shape,
+            (Some(_), None) | (None, Some(_)) => false,
+        })
     }
 
     /// Returns whether the cause and the fix of this member are right for `later` too.

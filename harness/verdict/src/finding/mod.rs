@@ -25,10 +25,10 @@ use self::group::{Group, other_problems};
 use self::member::{Member, members};
 use self::place::Place;
 use self::warning::Warning;
-use crate::cause::{Owner, kafka, race};
+use crate::cause::{Owner, advise, race};
 use crate::compare::Difference;
 use crate::judge::damage::{DamageKey, Damaged, Trigger, damage};
-use crate::model::fault_kind::FaultKind::{Outage, Race};
+use crate::model::fault_kind::FaultKind::Race;
 use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
 use crate::model::point::{TestCase, TestKey};
@@ -192,12 +192,7 @@ fn explain(group: &Group<'_>, with_cause: bool) -> Explanation {
         ..
     } = group.explainer();
     let cause = diagnosis.cause.filter(|_| with_cause);
-    let fix = cause.map(|(shape, blamed)| match (shape, window.trigger.fault) {
-        (Shape::ErrorNotRetried, Outage) => wording::RETRY_LONGER.to_owned(),
-        _ => wording::fix(shape, wording::Medium::of(flow, blamed)).to_owned(),
-    });
-    let kafka = kafka::Suspects::new(flow, window.example(), cause);
-    let (kafka_cause, kafka_fix) = kafka.explain().unzip();
+    let advice = advise(flow, window, cause);
     let race = race::Race::new(flow, window.example()).filter(|_| window.trigger.fault == Race);
     let errors = group.members().iter().filter(|member| !member.is_warning());
     let chances = errors.flat_map(|member| {
@@ -209,12 +204,12 @@ fn explain(group: &Group<'_>, with_cause: bool) -> Explanation {
     });
     Explanation {
         when: wording::when(flow, window),
-        place: Place::of(flow, window, cause.map(|(_, blamed)| blamed)),
-        cause: kafka_cause.or_else(|| Some(wording::cause(flow, window, cause?))),
+        place: Place::of(flow, window, cause.and_then(|cause| cause.blamed)),
+        cause: advice.cause,
         conflicts: race.and_then(|race| race.describe()),
         retry: wording::retry(&chances.collect::<Vec<_>>()),
-        fix: kafka_fix.or(fix),
-        partition: kafka.partition(),
+        fix: advice.fix,
+        partition: advice.partition,
         log: group.log().cloned(),
     }
 }

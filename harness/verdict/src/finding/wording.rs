@@ -1,22 +1,19 @@
-//! The sentences that describe a finding.
+//! The sentences that describe the damage of a finding, and its fault.
 //!
-//! They are built from the *flow* (the calls that one message causes without faults), the *window*
-//! (consecutive tests in which one kind of fault causes the same damage) and the *shape* (a common kind
-//! of bug, such as a lost update).
+//! They are built from the *flow* (the calls that one message causes without faults) and the *window*
+//! (consecutive tests in which one kind of fault causes the same damage).
 
 use rehearsal_checker::check::Rule;
 use rehearsal_core::duration::describe;
 use rehearsal_core::normalized::Signature;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::plural;
-use rehearsal_manifest::presets::Shape;
 
 use crate::compare::{Difference, DifferenceKind, Direction, Extra, REPLIES};
 use crate::fault::words::Scene;
 use crate::judge::damage::Window;
-use crate::model::conflict::{is_write, uses};
 use crate::model::fault_kind::{FaultClass, FaultKind};
-use crate::model::flow::{CallKind, Flow, FlowCall};
+use crate::model::flow::Flow;
 use crate::model::mark::Mark;
 use crate::model::outcome::{FollowUp, Outcome, ReasonId, SecondChance};
 use crate::model::point::TestCase;
@@ -257,233 +254,6 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
     let mut scene = Scene::new(flow, test);
     scene.call += more;
     scene.words().event
-}
-
-/// Explains a shape with the names of the calls.
-pub(crate) fn cause(
-    flow: &Flow,
-    window: &Window<'_>,
-    (shape, blamed): (Shape, &FlowCall),
-) -> String {
-    let call = flow.quote(blamed);
-    let [_, closing] = window.bounds(flow);
-    let next = closing.map_or_else(
-        || "the rest of the work".to_owned(),
-        |closing| flow.quote(closing),
-    );
-    let held = flow
-        .target(&window.example().test)
-        .map_or_else(|| next.clone(), |target| flow.quote(target));
-    let held = if shape == Shape::LostUpdate || shape == Shape::StaleOverwrite {
-        overwrite_after(flow, blamed, window).map_or(held, |write| flow.quote(write))
-    } else if shape == Shape::CheckThenAct {
-        next_write(flow, window).map_or(held, |write| flow.quote(write))
-    } else {
-        held
-    };
-    match shape {
-        Shape::SkippedCommit => {
-            format!("a cursor skips a late commit: {call} has moved past the row before {held}")
-        }
-        Shape::AcknowledgedTooEarly => {
-            format!("acknowledged too early: {call} takes the message off its queue before {next}")
-        }
-        Shape::MarkedTooEarly => {
-            format!("marked as done too early: after {call}, nothing tries {next} again")
-        }
-        Shape::TwoWrites => {
-            format!("two writes without a transaction: {call} is kept even if {next} never follows")
-        }
-        Shape::CommitWithoutEnqueue => {
-            format!("commit without enqueue: after {call}, nothing tries {next} again")
-        }
-        Shape::NotIdempotent => {
-            format!("a write is not idempotent: {call} takes effect again if the work is repeated")
-        }
-        Shape::ClaimNotReleased => {
-            format!("a claim or lock is never released: what {call} took stays taken")
-        }
-        Shape::NoTimeout => format!("no timeout: {call} waits for its reply without a limit"),
-        Shape::BlockedQueue => format!(
-            "blocked queue: after {call} is refused for one message, it is never made for the next"
-        ),
-        Shape::NotResumed => format!(
-            "a worker does not resume: after the outage, {call} is never made for a new message"
-        ),
-        Shape::StaleArgument => format!(
-            "stale copy in a job's arguments: {held} writes without a read, and the record has changed since {call}"
-        ),
-        Shape::LostUpdate => {
-            format!("lost update: {held} overwrites a change that was made after {call}")
-        }
-        Shape::CheckThenAct => {
-            format!("check-then-act: the result of {call} is out of date at {held}")
-        }
-        Shape::WriteSkew => {
-            format!("write skew: {call} cannot see the other job's write before {held}")
-        }
-        Shape::EnqueueBeforeCommit => {
-            let job = call
-                .strip_prefix("the call that enqueues ")
-                .map_or_else(|| format!("the job from {call}"), str::to_owned);
-            if window.trigger.fault == FaultKind::Race {
-                format!("enqueue before commit: {job} can run before {held}")
-            } else {
-                format!("enqueue before commit: {job} runs even if {next} never happens")
-            }
-        }
-        Shape::StaleOverwrite => {
-            format!("stale overwrite: {held} replaces a newer value with one from {call}")
-        }
-        Shape::Deadlock => format!("deadlock: {call} waits for a job that is waiting for this one"),
-        Shape::ErrorNotRetried if window.trigger.fault == FaultKind::Outage => {
-            format!(
-                "retries do not outlast an outage: {call} is not tried again once `{}` is back",
-                blamed.call.dependency
-            )
-        }
-        Shape::ErrorNotRetried => {
-            format!("an error is not retried: after {call} fails, the work is not tried again")
-        }
-    }
-}
-
-/// Returns the first write that follows `read` in its process, and that changes a damaged record.
-fn overwrite_after<'f>(
-    flow: &'f Flow,
-    read: &FlowCall,
-    window: &Window<'_>,
-) -> Option<&'f FlowCall> {
-    let mut later = flow
-        .calls_of(read.process.as_str())
-        .skip_while(|call| !std::ptr::eq(*call, read));
-    later.find(|call| {
-        let mut changed = window
-            .example()
-            .differences
-            .iter()
-            .filter(|row| row.kind == DifferenceKind::Changed);
-        is_write(call) && changed.any(|row| uses(call, row))
-    })
-}
-
-/// Returns the held call, or else the first one after it that is not a read.
-fn next_write<'f>(flow: &'f Flow, window: &Window<'_>) -> Option<&'f FlowCall> {
-    let held = flow.target(&window.example().test)?;
-    let mut rest = flow
-        .calls_of(held.process.as_str())
-        .skip_while(|call| !std::ptr::eq(*call, held));
-    rest.find(|call| call.kind != CallKind::Read || is_write(call))
-}
-
-/// The kind of server whose features a fix can use.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Medium {
-    Database,
-    Keys,
-    Objects,
-    Http,
-    Mail,
-    Queue,
-}
-
-impl Medium {
-    pub(crate) fn of(flow: &Flow, call: &FlowCall) -> Self {
-        match &call.call.signature {
-            _ if call.kind == CallKind::Enqueue
-                && !flow.databases.contains(&call.call.dependency) =>
-            {
-                Self::Queue
-            }
-            Signature::Statements(_) | Signature::Commit(_) => Self::Database,
-            Signature::Commands(_) => Self::Keys,
-            Signature::Request { .. } => Self::Http,
-            Signature::Action { .. } if call.kind.is_request() => Self::Mail,
-            Signature::Action { .. } => Self::Objects,
-        }
-    }
-}
-
-/// The fix for a job that survives one error, but not an outage.
-pub(crate) const RETRY_LONGER: &str = "retry with growing delays for at least several minutes, and then keep the job in a dead-letter queue";
-
-/// Returns the usual fix for a shape whose blamed call goes to `medium`, and what it trades away.
-pub(crate) fn fix(shape: Shape, medium: Medium) -> &'static str {
-    use Shape::{CheckThenAct, LostUpdate, NotIdempotent, StaleOverwrite, TwoWrites, WriteSkew};
-    match (shape, medium) {
-        // These have neither transactions nor locks.
-        (TwoWrites, Medium::Objects | Medium::Http) => {
-            "let a retry finish the remaining writes; each must then be safe to repeat"
-        }
-        (LostUpdate | CheckThenAct | StaleOverwrite, Medium::Objects | Medium::Http) => {
-            "write with `If-Match` or `If-None-Match`, and start again if that fails"
-        }
-        (TwoWrites, Medium::Keys) => "make both writes in one `MULTI` or one script",
-        (LostUpdate | CheckThenAct | WriteSkew, Medium::Keys) => {
-            "read and write in one command or script, or `WATCH` the key and start again if it changes"
-        }
-        (NotIdempotent, Medium::Http) => {
-            "send the same idempotency key on every attempt, and name its header under the route's `idempotency`"
-        }
-        (NotIdempotent, Medium::Mail) => {
-            "give each mail its own job, or record each one as sent and skip it on a retry; a crash can still repeat one"
-        }
-        (NotIdempotent, Medium::Queue) => {
-            "make the job that it enqueues safe to run twice, or give that job a fixed ID"
-        }
-        (NotIdempotent, _) => {
-            "give the write a key that is the same on every attempt, or record in the same step that it is done"
-        }
-        (Shape::AcknowledgedTooEarly, _) => {
-            "acknowledge the message only after the work is committed; the job can then run twice"
-        }
-        (Shape::MarkedTooEarly, _) => {
-            "do the work first, and mark it as done afterwards; a crash in between then repeats it"
-        }
-        (TwoWrites, _) => "make both writes in one transaction",
-        (Shape::CommitWithoutEnqueue, _) => {
-            "write the job to an outbox in the same transaction, or enqueue it again on a retry; it can then run twice"
-        }
-        (Shape::NoTimeout, _) => {
-            "give the call a timeout, after which it may still take effect; if it has a longer one, set `limits.idle` above it"
-        }
-        (Shape::BlockedQueue, _) => {
-            "go on with the next job after an error, and give up on a job after a few attempts; jobs can then overtake it"
-        }
-        (Shape::NotResumed, _) => {
-            "reconnect without a limit on the attempts and subscribe again, or exit so that the process is restarted"
-        }
-        (Shape::StaleArgument, _) => {
-            "pass the record's ID to the job, and write only the columns that it changes"
-        }
-        (LostUpdate, _) => {
-            "change the value in one statement, or read it with `for update`; other jobs then wait for that row"
-        }
-        (CheckThenAct, _) => {
-            "add a unique constraint, or lock a row that both share before the check; they then take turns"
-        }
-        (WriteSkew, _) => {
-            "lock a row that both jobs share before either of them reads; they then take turns"
-        }
-        (Shape::EnqueueBeforeCommit, _) => {
-            "enqueue the job after the commit, which a crash can then prevent, or through an outbox"
-        }
-        (StaleOverwrite, _) => {
-            "read and write in the same job under a lock, or let a version reject older writes"
-        }
-        (Shape::SkippedCommit, _) => {
-            "mark each row as processed instead of remembering a position; that costs a write for each row"
-        }
-        (Shape::Deadlock, _) => {
-            "take the locks in the same order everywhere, and retry an aborted transaction"
-        }
-        (Shape::ClaimNotReleased, _) => {
-            "let the claim expire, so that another attempt can take over; a slow job can then run twice"
-        }
-        (Shape::ErrorNotRetried, _) => {
-            "retry the call, or let the queue retry the job, which must then be safe to repeat"
-        }
-    }
 }
 
 #[cfg(test)]
