@@ -49,5 +49,5 @@ pub use runner::plan::Plan;
 pub use runner::project::{Limits, Project, Shared};
 pub use runner::run_id::new_run_id;
 pub use runner::world::{Context, Notes, World};
-pub use runner::{RunOptions, claim_panic, install_panic_hook, rehearse, with_shared};
+pub use runner::{RunOptions, rehearse};
 pub use scenario::{DocString, Feature, FeatureText, Scenario, StepKind, StepText, Table};

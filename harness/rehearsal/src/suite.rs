@@ -3,17 +3,18 @@
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use nix::unistd::Uid;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::{Notes, Project, RunInfo, Shared, StepError, StepLibrary};
+use rehearsal_gherkin::{Evidence, Notes, Project, RunInfo, Shared, StepError, StepLibrary};
 use rehearsal_manifest::Manifest;
 use rehearsal_process::{DriverKind, Variables, WatchdogCommand};
-use rehearsal_run::{Interrupt, Origin};
+use rehearsal_run::{Host, Interrupt, Origin};
 
 use crate::helper::WATCHDOG;
 use crate::steps::{self, ScenarioWorld};
@@ -160,6 +161,59 @@ impl Suite {
             | EnvironmentError::SharedPackages(_) => StepError::invalid(error.to_string()),
             _ => StepError::harness_error(error),
         })
+    }
+
+    /// Starts the environment, passes it to `work`, and always closes it afterward. `on_progress` gets the
+    /// lines that describe the start.
+    ///
+    /// Returns the result of `work`, and the error of the start or the end. The result is `None` if the start
+    /// has failed or was interrupted.
+    pub fn with_environment<T>(
+        self: &Arc<Self>,
+        run: &Arc<RunInfo>,
+        interrupt: &Interrupt,
+        mut on_progress: impl FnMut(&str),
+        work: impl FnOnce(&Arc<Environment>) -> T,
+    ) -> (Option<T>, Option<Evidence>) {
+        let limits = self.limits();
+        let (sender, lines) = mpsc::channel::<String>();
+        let progress = sender.clone();
+        // Sending fails only after the run has ended.
+        let progress = Arc::new(move |line: &str| _ = progress.send(printable(line)));
+        let mut print = |timeout| {
+            for line in lines
+                .recv_timeout(timeout)
+                .into_iter()
+                .chain(lines.try_iter())
+            {
+                on_progress(&line);
+            }
+        };
+        let mut result = None;
+        let ended = Host::start(interrupt, limits.grace).and_then(|host| {
+            let (suite, run) = (Arc::clone(self), Arc::clone(run));
+            let started = host.set_up(
+                async move { suite.environment(&run, progress).await },
+                &mut print,
+            );
+            print(Duration::ZERO);
+            let environment = match started? {
+                Some(Ok(environment)) => Arc::new(environment),
+                failed => return Ok(failed.and_then(Result::err)),
+            };
+            result = Some(work(&environment));
+            let closed = host.tear_down(
+                async move { close(&environment).await },
+                limits.close,
+                &mut print,
+            );
+            print(Duration::ZERO);
+            Ok(closed?.and_then(Result::err))
+        });
+        // Without a sender, `print` would return at once instead of waiting.
+        drop(sender);
+        let error = ended.unwrap_or_else(|error| Some(StepError::harness_error(error)));
+        (result, error.map(Evidence::from))
     }
 
     /// Validates the manifest's queries against its embedded databases. Output goes to `directory`.
@@ -343,13 +397,17 @@ impl Project for Suite {
     }
 
     async fn finish(&self, shared: Arc<Shared<Self>>) -> Result<(), StepError> {
-        let leftovers = shared.close().await;
-        if leftovers.is_empty() {
-            return Ok(());
-        }
-        Err(StepError::harness_error(format!(
-            "cleanup after the run was incomplete: {}",
-            leftovers.join("; ")
-        )))
+        close(&shared).await
     }
+}
+
+async fn close(environment: &Environment) -> Result<(), StepError> {
+    let leftovers = environment.close().await;
+    if leftovers.is_empty() {
+        return Ok(());
+    }
+    Err(StepError::harness_error(format!(
+        "cleanup after the run was incomplete: {}",
+        leftovers.join("; ")
+    )))
 }

@@ -6,7 +6,9 @@
 
 pub mod accepted;
 mod exit;
+pub mod guard;
 mod hints;
+mod host;
 mod interrupt;
 mod keep;
 mod origin;
@@ -16,6 +18,7 @@ mod spare_cpu;
 
 pub use exit::Exit;
 pub use hints::{command_line, explain_hints, quote};
+pub use host::{Host, HostError};
 pub use interrupt::Interrupt;
 pub use keep::{Keep, KeepError};
 pub use origin::Origin;

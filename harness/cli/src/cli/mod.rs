@@ -46,7 +46,7 @@ pub use self::console::Console;
 use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_engine::rehearsal::Environment;
-use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, StepError, with_shared};
+use rehearsal_gherkin::{Evidence, RunInfo, StepError};
 use rehearsal_manifest::Version;
 use rehearsal_manifest::protocol::kafka::KAFKA;
 use rehearsal_run::Exit;
@@ -320,19 +320,17 @@ fn with_environment<T>(
             .dependencies
             .values()
             .any(|dependency| dependency.protocol == KAFKA);
-    let mut print_progress = |event: &RunEvent| match event {
-        RunEvent::RunNote { text } if is_slow || text.starts_with("warning: ") => {
+    let print_progress = |text: &str| {
+        if is_slow || text.starts_with("warning: ") {
             console.borrow_mut().print(&format!("{text}\n"));
         }
-        _ => {}
     };
-    let (result, failure) =
-        with_shared(suite, run, interrupt, &mut print_progress, |environment| {
-            let result = work(environment, &mut console.borrow_mut());
-            let disks = environment.check_disks();
-            disks.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
-            result
-        });
+    let (result, failure) = suite.with_environment(run, interrupt, print_progress, |environment| {
+        let result = work(environment, &mut console.borrow_mut());
+        let disks = environment.check_disks();
+        disks.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
+        result
+    });
     // `result` is `None` if `work` never ran. An error from `work` comes first, then an interrupt
     // before `work`, then a failure of the environment itself.
     match (result.transpose()?, failure) {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use rehearsal_report::{Evidence, RunEvent, ScenarioId, ScenarioOutcome};
+use rehearsal_run::guard::INTERRUPT_GRACE;
 use rehearsal_run::{Exit, Interrupt};
 
-use super::guard::INTERRUPT_GRACE;
 use super::plan::PlannedScenario;
 use super::project::Limits;
 use super::thread;

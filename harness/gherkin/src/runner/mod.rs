@@ -9,7 +9,6 @@
 
 mod active;
 pub(crate) mod close;
-mod guard;
 pub(crate) mod plan;
 pub(crate) mod project;
 pub(crate) mod run_id;
@@ -18,7 +17,6 @@ mod update;
 pub(crate) mod world;
 
 use std::num::NonZeroUsize;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,15 +26,13 @@ use rehearsal_report::{
     Evidence, Listener, RunEvent, RunInfo, RunResult, ScenarioId, ScenarioOutcome,
 };
 use rehearsal_run::scheduler::{Scheduler, TICK};
-use rehearsal_run::{Exit, Interrupt};
+use rehearsal_run::{Exit, Host, HostError, Interrupt};
 
 use self::active::ActiveScenarios;
 use self::plan::Plan;
 use self::project::{Limits, Project, Shared};
 use self::update::{Message, Update};
 use self::world::{Context, Notes};
-
-pub use self::guard::{claim_panic, install_panic_hook};
 
 /// Options for running a plan.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +89,7 @@ pub fn rehearse<P: Project>(
     for (scenario, outcome) in &plan.reused {
         dispatcher.on_scenario_ended(*scenario, outcome.clone());
     }
-    dispatcher.with_shared(project, run, |dispatcher, shared| {
+    let hosted = dispatcher.with_shared(project, run, |dispatcher, shared| {
         dispatcher.run_scenarios(plan, run, shared, || project.breakdown(shared));
         let breakdown = project.breakdown(shared);
         dispatcher
@@ -103,25 +99,11 @@ pub fn rehearse<P: Project>(
             dispatcher.warnings = project.run_warnings(run, shared);
         }
     });
+    if let Err(error) = hosted {
+        let evidence = Evidence::new(Exit::HarnessError, error.to_string());
+        dispatcher.evidence.push(evidence);
+    }
     dispatcher.into_result(plan, run)
-}
-
-/// Starts the resources that the project's scenarios share, such as servers, and passes them to
-/// `work`. Shuts the resources down afterward. `listener` receives the progress of the setup.
-///
-/// Returns the result of `work` and the first error from setup or teardown. The result is `None` if
-/// setup failed or was interrupted.
-pub fn with_shared<P: Project, T>(
-    project: &Arc<P>,
-    run: &Arc<RunInfo>,
-    interrupt: &Interrupt,
-    listener: &mut dyn Listener,
-    work: impl FnOnce(&Shared<P>) -> T,
-) -> (Option<T>, Option<Evidence>) {
-    let options = RunOptions::new(None, project.limits());
-    let mut dispatcher = Dispatcher::new(options, interrupt, listener);
-    let result = dispatcher.with_shared(project, run, |_, shared| work(shared));
-    (result, dispatcher.evidence.into_iter().next())
 }
 
 struct Dispatcher<'a> {
@@ -139,7 +121,6 @@ struct Dispatcher<'a> {
 
 impl<'a> Dispatcher<'a> {
     fn new(options: RunOptions, interrupt: &Interrupt, listener: &'a mut dyn Listener) -> Self {
-        install_panic_hook();
         Self {
             started: Instant::now(),
             limits: options.limits,
@@ -154,32 +135,43 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    fn with_shared<P: Project, T>(
+    /// Starts the resources that the project's scenarios share, passes them to `work`, and shuts them down.
+    fn with_shared<P: Project>(
         &mut self,
         project: &Arc<P>,
         run: &Arc<RunInfo>,
-        work: impl FnOnce(&mut Self, &Arc<Shared<P>>) -> T,
-    ) -> Option<T> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .enable_all()
-            .build();
-        let runtime = match runtime {
-            Ok(runtime) => runtime,
-            Err(error) => {
-                let message = format!("cannot start the async runtime: {error}");
+        work: impl FnOnce(&mut Self, &Arc<Shared<P>>),
+    ) -> Result<(), HostError> {
+        let host = Host::start(&self.interrupt, self.limits.grace)?;
+        let setup = {
+            let (project, run) = (Arc::clone(project), Arc::clone(run));
+            let notes = Notes {
+                scenario: None,
+                sender: self.scheduler.sender(),
+            };
+            let interrupt = self.interrupt.clone();
+            async move { project.prepare(&run, &notes, &interrupt).await }
+        };
+        let prepared = host.set_up(setup, |timeout| self.forward_event(timeout));
+        self.drain();
+        let shared = match prepared? {
+            Some(Ok(shared)) => Arc::new(shared),
+            failed => {
                 self.evidence
-                    .push(Evidence::new(Exit::HarnessError, message));
-                return None;
+                    .extend(failed.and_then(Result::err).map(Evidence::from));
+                return Ok(());
             }
         };
-        let result = self.prepare(&runtime, project, run).map(|shared| {
-            let shared = Arc::new(shared);
-            let result = work(self, &shared);
-            self.finish(&runtime, project, shared);
-            result
+        work(self, &shared);
+        let project = Arc::clone(project);
+        let teardown = async move { project.finish(shared).await };
+        let finished = host.tear_down(teardown, self.limits.close, |timeout| {
+            self.forward_event(timeout)
         });
-        runtime.shutdown_timeout(self.limits.grace);
-        result
+        self.drain();
+        self.evidence
+            .extend(finished?.and_then(Result::err).map(Evidence::from));
+        Ok(())
     }
 
     fn emit(&mut self, event: &RunEvent) {
@@ -206,115 +198,9 @@ impl<'a> Dispatcher<'a> {
         message
     }
 
-    fn prepare<P: Project>(
-        &mut self,
-        runtime: &tokio::runtime::Runtime,
-        project: &Arc<P>,
-        run: &Arc<RunInfo>,
-    ) -> Option<Shared<P>> {
-        let project = Arc::clone(project);
-        let run = Arc::clone(run);
-        let notes = Notes {
-            scenario: None,
-            sender: self.scheduler.sender(),
-        };
-        let interrupt = self.interrupt.clone();
-        let prepared = self.run_in_background(runtime, "run setup", None, async move {
-            tokio::select! {
-                result = project.prepare(&run, &notes, &interrupt) => Some(result),
-                () = guard::interrupt_grace_expired(&interrupt) => None,
-            }
-        });
-        match prepared.flatten()? {
-            Ok(shared) => Some(shared),
-            Err(error) => {
-                self.evidence.push(error.into());
-                None
-            }
-        }
-    }
-
-    fn finish<P: Project>(
-        &mut self,
-        runtime: &tokio::runtime::Runtime,
-        project: &Arc<P>,
-        shared: Arc<Shared<P>>,
-    ) {
-        let project = Arc::clone(project);
-        let interrupt = self.interrupt.clone();
-        let limit = self.limits.close;
-        let finished = self.run_in_background(runtime, "run teardown", Some(limit), async move {
-            tokio::select! {
-                result = project.finish(shared) => Some(result),
-                () = interrupt.urgent() => None,
-            }
-        });
-        if let Some(Some(Err(error))) = finished {
-            self.evidence.push(error.into());
-        }
-    }
-
-    /// Runs a future on another thread while the current thread keeps dispatching events.
-    ///
-    /// Returns `None` if the future panics or times out, or if the run is interrupted twice. Panics
-    /// and timeouts are recorded as harness errors.
-    fn run_in_background<T: Send + 'static>(
-        &mut self,
-        runtime: &tokio::runtime::Runtime,
-        phase: &str,
-        limit: Option<Duration>,
-        future: impl Future<Output = T> + Send + 'static,
-    ) -> Option<T> {
-        let handle = runtime.handle().clone();
-        let thread = std::thread::Builder::new()
-            .name(phase.to_owned())
-            .spawn(move || {
-                guard::capture_panics(|| {
-                    std::panic::catch_unwind(AssertUnwindSafe(|| handle.block_on(future)))
-                })
-            });
-        let thread = match thread {
-            Ok(thread) => thread,
-            Err(error) => {
-                let message = format!("cannot start a thread for {phase}: {error}");
-                self.evidence
-                    .push(Evidence::new(Exit::HarnessError, message));
-                return None;
-            }
-        };
-        let started = Instant::now();
-        let mut urgent_since = None;
-        while !thread.is_finished() {
-            // Use a short timeout to notice quickly when the thread exits.
-            if let Some(Message::Event(Update::Run(event))) =
-                self.next_message(Duration::from_millis(5))
-            {
-                self.emit(&event);
-            }
-            if limit.is_some_and(|limit| started.elapsed() > limit + self.limits.grace) {
-                let limit = limit.unwrap_or_default();
-                let message = format!("{phase} timed out after {limit:?}");
-                self.evidence
-                    .push(Evidence::new(Exit::HarnessError, message));
-                return None;
-            }
-            if self.interrupt.is_urgent() {
-                let since = *urgent_since.get_or_insert_with(Instant::now);
-                if since.elapsed() > self.limits.grace {
-                    return None;
-                }
-            }
-        }
-        self.drain();
-        let (result, panics) = thread.join().ok()?;
-        match result {
-            Ok(value) => Some(value),
-            Err(panic) => {
-                let message = guard::describe_panic(&*panic, &panics, phase);
-                self.evidence
-                    .push(Evidence::new(Exit::HarnessError, message));
-                None
-            }
+    fn forward_event(&mut self, timeout: Duration) {
+        if let Some(Message::Event(Update::Run(event))) = self.next_message(timeout) {
+            self.emit(&event);
         }
     }
 

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use rehearsal_report::{Evidence, RunEvent, ScenarioId, ScenarioOutcome, StepRecord};
 use rehearsal_run::Exit;
+use rehearsal_run::guard::{self, Guarded, guarded};
 use rehearsal_run::scheduler::{Slot, block_on};
 
 use super::close::CloseResult;
-use super::guard::{self, Guarded, guarded};
 use super::plan::PlannedScenario;
 use super::project::Limits;
 use super::update::{Message, Update};

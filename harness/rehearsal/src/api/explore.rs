@@ -7,7 +7,7 @@ use std::time::Instant;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_explore::ExploreError;
-use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, RunOptions, with_shared};
+use rehearsal_gherkin::{Evidence, RunInfo, RunOptions};
 use rehearsal_report::{Explored, RerunCommand, TestCommand, Tested, describe_errors};
 use rehearsal_run::{Exit, Interrupt};
 use rehearsal_verdict::{Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Summary};
@@ -323,9 +323,10 @@ fn explore(
     if let Err(error) = JudgeError::check_processes(&request.processes, suite.manifest()) {
         return (None, vec![to_evidence(error.into())]);
     }
-    let (result, failure) = with_shared(suite, run, interrupt, &mut |_: &RunEvent| {}, |shared| {
-        rehearsal_explore::explore(shared, &request, None, interrupt, &mut |_| {})
-    });
+    let explore = |environment: &_| {
+        rehearsal_explore::explore(environment, &request, None, interrupt, &mut |_| {})
+    };
+    let (result, failure) = suite.with_environment(run, interrupt, |_| {}, explore);
     let mut evidence = Vec::from_iter(failure);
     let explored = result.and_then(|result| {
         result

@@ -243,7 +243,7 @@ pub(super) async fn serve(
         // `code` may have sent a request without waiting for the result. `Finish` is queued behind
         // that request, so the request still completes.
         let _ = sender.send(WorldCommand::Finish);
-        Ok(result.map_err(|panic| StepError::failed(gherkin::claim_panic(&*panic))))
+        Ok(result.map_err(|panic| StepError::failed(rehearsal_run::guard::claim_panic(&*panic))))
     };
     try_join(serving, running).await?.1
 }

@@ -7,7 +7,8 @@ use std::sync::Once;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use rehearsal_run::Interrupt;
+
+use crate::interrupt::Interrupt;
 
 thread_local! {
     /// The messages and locations of the panics on this thread. It is `None` outside of
@@ -46,14 +47,14 @@ pub fn install_panic_hook() {
 }
 
 /// Calls `run` and also returns the panics that occurred on this thread during the call.
-pub(super) fn capture_panics<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
+pub fn capture_panics<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
     PANICS.set(Some(Vec::new()));
     let result = run();
     (result, PANICS.take().unwrap_or_default())
 }
 
 /// Removes and returns the panics that have been captured on this thread so far.
-pub(super) fn panics() -> Vec<String> {
+pub fn panics() -> Vec<String> {
     PANICS.with_borrow_mut(|panics| panics.as_mut().map_or_default(std::mem::take))
 }
 
@@ -79,13 +80,13 @@ fn payload(payload: &(dyn Any + Send)) -> String {
 
 /// Returns the error message for a panic. The message includes the source location if the panic
 /// hook recorded it in `captured`.
-pub(super) fn describe_panic(panic: &(dyn Any + Send), captured: &[String], phase: &str) -> String {
+pub fn describe_panic(panic: &(dyn Any + Send), captured: &[String], phase: &str) -> String {
     let text = captured.last().cloned().unwrap_or_else(|| payload(panic));
     format!("the harness panicked in {phase}: {text}")
 }
 
 /// The result of [`guarded`].
-pub(super) enum Guarded<T> {
+pub enum Guarded<T> {
     Completed(T),
     Panicked(Box<dyn Any + Send>),
     TimedOut,
@@ -93,7 +94,7 @@ pub(super) enum Guarded<T> {
 }
 
 /// Awaits a future until it completes, panics, times out or is interrupted.
-pub(super) async fn guarded<T>(
+pub async fn guarded<T>(
     future: impl Future<Output = T>,
     limit: Duration,
     interrupted: impl Future<Output = ()>,
@@ -111,11 +112,11 @@ pub(super) async fn guarded<T>(
 }
 
 /// How long a future may keep running after an interrupt, so that it can shut down cleanly.
-pub(super) const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
+pub const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
 
 /// Waits until the run is interrupted and [`INTERRUPT_GRACE`] has then passed. A second interrupt
 /// ends the wait early.
-pub(super) async fn interrupt_grace_expired(interrupt: &Interrupt) {
+pub async fn interrupt_grace_expired(interrupt: &Interrupt) {
     interrupt.raised().await;
     tokio::select! {
         () = interrupt.urgent() => {}
