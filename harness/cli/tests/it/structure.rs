@@ -91,7 +91,9 @@ fn imports(sources: &Sources) -> Imports {
     let mut owners = BTreeMap::new();
     let reexport = Regex::new(r"use (?:self::|crate::)?(\w+)::([^;]*);").unwrap();
     for found in reexport.captures_iter(&sources[Path::new("lib.rs")]) {
-        for name in found[2].split(|c: char| !c.is_alphanumeric() && c != '_') {
+        // A trailing comma in an import gives an empty name too.
+        let names = found[2].split(|c: char| !c.is_alphanumeric() && c != '_');
+        for name in names.filter(|name| !name.is_empty()) {
             owners.insert(name.to_owned(), found[1].to_owned());
         }
     }
