@@ -4,7 +4,7 @@ Feature: Retrying failed attempts
   temporarily unavailable. A result is committed at most once, and its message is deleted only after
   the commit.
 
-  Scenario: a crash after recording an attempt leads to a second attempt (K1)
+  Scenario: a crash after recording an attempt leads to a second attempt
     Given the message M1
     And 2 instances of the worker run
     # A worker that missed the crash would leave the message, and get it a third time after this.
@@ -76,7 +76,7 @@ Feature: Retrying failed attempts
       | completed        | 1 |
     And the client state of M1 is "succeeded"
 
-  Scenario: a lost COMMIT or a lost reply to it still yields one result (K8)
+  Scenario: a lost COMMIT or a lost reply to it still yields one result
     Given the messages M1 and M2
     And the visibility timeout is 2
     And the worker loses the reply at committed of M1 once

@@ -4,7 +4,7 @@ Feature: Reconciling dead letters
   failed. The reconciler checks the database, and fails a job only if no worker can still commit it.
 
   # The reconciler gets at most 10 messages per receive, so 11 need a second one.
-  Scenario: completed jobs in the dead-letter queue stay completed (K16)
+  Scenario: completed jobs in the dead-letter queue stay completed
     Given the messages M1 to M11
     And the max receive count is 4
     And the worker gets error InternalError at deleted of any message every time
@@ -136,7 +136,7 @@ Feature: Reconciling dead letters
 
   # Suspending the reconciler only makes the race more likely. The outcome is the same.
   @always
-  Scenario: a worker that resumes while its job is being failed sends no write (K11)
+  Scenario: a worker that resumes while its job is being failed sends no write
     Given the message M1
     And 2 instances of the worker run
     And the max receive count is 1
@@ -160,7 +160,7 @@ Feature: Reconciling dead letters
 
   # Suspending the reconciler only makes the race more likely. The outcome is the same.
   @always
-  Scenario: a worker cannot commit while its job is being failed (K11)
+  Scenario: a worker cannot commit while its job is being failed
     Given the message M1
     And 2 instances of the worker run
     And the max receive count is 1
@@ -185,7 +185,7 @@ Feature: Reconciling dead letters
 
   # The result is kept whether or not the message reaches the dead-letter queue.
   @always
-  Scenario: a job stays completed if the worker commits before the reconciler runs (K11)
+  Scenario: a job stays completed if the worker commits before the reconciler runs
     Given the message M1
     And 2 instances of the worker run
     And the max receive count is 1
@@ -205,7 +205,7 @@ Feature: Reconciling dead letters
       | external requests | 1 |
     And M1 finished as completed
 
-  Scenario: a job stays failed if the worker resumes after the reconciler ran (K11)
+  Scenario: a job stays failed if the worker resumes after the reconciler ran
     Given the message M1
     And 2 instances of the worker run
     And the max receive count is 1
@@ -227,7 +227,7 @@ Feature: Reconciling dead letters
 
   # A worker that is suspended for longer than its database timeout repeats the query and sends no
   # write. The long timeout prevents that.
-  Scenario Outline: a write with no recorded response is quarantined, not failed (K11)
+  Scenario Outline: a write with no recorded response is quarantined, not failed
     Given the message M1
     And 2 instances of the worker run
     And the max receive count is 1

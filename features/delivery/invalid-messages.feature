@@ -2,7 +2,7 @@ Feature: Invalid messages
 
   The queue can contain messages that the publisher did not send.
 
-  Scenario: undecodable bodies are quarantined byte for byte, and other jobs complete (K14)
+  Scenario: undecodable bodies are quarantined byte for byte, and other jobs complete
     Given the messages M1 to M15
     When M16 is put on the queue jobs with this body
       """

@@ -3,7 +3,7 @@ Feature: Publishing from the outbox
   The publisher marks a row as delivered only after the queue has accepted it. If the publisher
   crashes in between, it sends the row again. This is harmless, because workers detect duplicates.
 
-  Scenario: each job completes once if the publisher is killed before marking its row (K9)
+  Scenario: each job completes once if the publisher is killed before marking its row
     Given the messages M1 to M10
     And the publisher is killed at accepted of each message once
     When all messages are submitted
@@ -18,7 +18,7 @@ Feature: Publishing from the outbox
     And M1 to M10 did not reach accepted after marked
     And the publisher was killed 10 times
 
-  Scenario: each job completes once if the publisher is killed at ten random stages (K9)
+  Scenario: each job completes once if the publisher is killed at ten random stages
     Given the messages M1 to M100
     And the concurrency is 5
     And the publisher is killed at 10 of its first 200 stages

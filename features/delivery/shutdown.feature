@@ -3,7 +3,7 @@ Feature: Graceful shutdown
   Every deployment stops workers. After SIGTERM, a worker receives no more messages. It finishes the
   ones in flight within the grace period or releases them. A shutdown never counts as a failure.
 
-  Scenario: deployments do not count toward the attempt limit (K3)
+  Scenario: deployments do not count toward the attempt limit
     Given the message M1
     And the worker gets SIGTERM at processing of M1 the first 4 times
     And the worker is held at processing of M1 the first 4 times
@@ -20,7 +20,7 @@ Feature: Graceful shutdown
     And M1 was received 5 times
     And the preflight had no warnings
 
-  Scenario: deployments dead-letter a message if maxReceiveCount is too low (K3)
+  Scenario: deployments dead-letter a message if maxReceiveCount is too low
     Given the message M1
     And the max receive count is 3
     And the worker gets SIGTERM at processing of M1 the first 3 times

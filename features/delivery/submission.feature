@@ -5,7 +5,7 @@ Feature: Submitting jobs
 
   # The delay only makes the race more likely.
   @always
-  Scenario: twenty concurrent requests with one key create one job (K10 a)
+  Scenario: twenty concurrent requests with one key create one job
     Given the message M1
     And the API is delayed by 300 ms at submitting of M1 once
     When the client submits M1 20 times at once
@@ -19,7 +19,7 @@ Feature: Submitting jobs
     And M1 was sent once
     And M1 reached submitted once
 
-  Scenario: a retry finds the job if the API is killed after its commit (K10 b)
+  Scenario: a retry finds the job if the API is killed after its commit
     Given the message M1
     And the API is killed at submitted of M1 once
     When the client submits M1 and gets no response
@@ -34,7 +34,7 @@ Feature: Submitting jobs
     And M1 was sent once
     And the response has the job ID of M1
 
-  Scenario: a retry creates the job if the API is killed before its commit (K10 c)
+  Scenario: a retry creates the job if the API is killed before its commit
     Given the message M1
     And the API is killed at submitting of M1 once
     When the client submits M1 and gets no response
@@ -46,7 +46,7 @@ Feature: Submitting jobs
       | external requests | 1 |
     And M1 reached submitted once
 
-  Scenario: a reused key with different content is rejected (K10 d)
+  Scenario: a reused key with different content is rejected
     Given the messages M1 and M2
     When M1 is submitted
     And the client submits M2 with the idempotency key of M1
@@ -58,7 +58,7 @@ Feature: Submitting jobs
     And M2 never reached submitted
     And M1 finished as completed
 
-  Scenario: a request with reordered JSON fields gets the same job (K10 e)
+  Scenario: a request with reordered JSON fields gets the same job
     Given the message M1
     When M1 is submitted
     And the client submits M1 with its JSON fields reordered

@@ -1,5 +1,5 @@
 # The mutants of the document service. Their code is in patches/; see README.md.
-#   rules:       the rules in ../RULES.md that the mutant breaks
+#   rules:       the requirements in ../RULES.md that the mutant breaks
 #   description: the bug, as shown in reports
 #   prepares:    true if the mutant changes the schema, so `prepare` must run with it enabled
 #   scenarios:   the scenarios that should catch it, as `FEATURE: PART OF THE SCENARIO NAME`
@@ -7,40 +7,44 @@
 responds-before-commit:
   rules: [1]
   description: "The API returns the job ID before its transaction commits."
-  scenarios: ["submission: K10 a", "submission: K10 b"]
+  scenarios:
+    - "submission: twenty concurrent requests with one key"
+    - "submission: the API is killed after its commit"
 
 outbox-row-committed-separately:
   rules: [1]
   description: "The job and its outbox row are committed in separate transactions."
-  scenarios: ["submission: K10 b", "submission: K10 c"]
+  scenarios:
+    - "submission: the API is killed after its commit"
+    - "submission: the API is killed before its commit"
 
 same-key-new-job:
   rules: [2]
   description: "Repeating an idempotency key creates a new job."
   scenarios:
-    - "submission: K10 a"
+    - "submission: twenty concurrent requests with one key"
     - "submission: a duplicated request creates one job"
-    - "submission: K10 b"
+    - "submission: the API is killed after its commit"
 
 concurrent-submission-fails:
   rules: [2]
   description: "Concurrent requests with the same key get a server error, except for the first."
-  scenarios: ["submission: K10 a"]
+  scenarios: ["submission: twenty concurrent requests with one key"]
 
 key-reuse-not-detected:
   rules: [2]
   description: "A known key with different content is treated as the same request."
-  scenarios: ["submission: K10 d"]
+  scenarios: ["submission: a reused key with different content"]
 
 json-key-order-matters:
   rules: [2]
   description: "The same JSON with reordered keys is treated as different content."
-  scenarios: ["submission: K10 e"]
+  scenarios: ["submission: reordered JSON fields"]
 
 key-reuse-returns-500:
   rules: [2]
   description: "A known key with different content gets 500 instead of 422."
-  scenarios: ["submission: K10 d"]
+  scenarios: ["submission: a reused key with different content"]
 
 success-reported-late:
   rules: [3]
@@ -201,8 +205,8 @@ poison-body-decoded-by-reconciler:
 
 redelivery-treated-as-duplicate:
   rules: [7]
-  description: "Any earlier attempt is taken to mean that the job has finished (K1)."
-  scenarios: ["attempts: K1"]
+  description: "Any earlier attempt is taken to mean that the job has finished."
+  scenarios: ["attempts: a crash after recording an attempt leads to a second attempt"]
 
 finished-job-started-again:
   rules: [7]
@@ -286,17 +290,17 @@ attempt-limit-minus-one:
 undecodable-dropped:
   rules: [9]
   description: "An undecodable message is deleted without a quarantine record."
-  scenarios: ["invalid-messages: K14"]
+  scenarios: ["invalid-messages: undecodable bodies are quarantined byte for byte"]
 
 undecodable-retried:
   rules: [9]
   description: "An undecodable message is retried until it reaches the dead-letter queue."
-  scenarios: ["invalid-messages: K14"]
+  scenarios: ["invalid-messages: undecodable bodies are quarantined byte for byte"]
 
 undecodable-crashes-worker:
   rules: [9]
   description: "An undecodable message crashes the worker."
-  scenarios: ["invalid-messages: K14"]
+  scenarios: ["invalid-messages: undecodable bodies are quarantined byte for byte"]
 
 unknown-job-labeled-undecodable:
   rules: [9, 26]
@@ -374,7 +378,7 @@ crash-detected-by-lease-only:
   rules: [12]
   description: "A crash is detected only when the lease expires."
   prepares: true
-  scenarios: ["attempts: K1"]
+  scenarios: ["attempts: a crash after recording an attempt leads to a second attempt"]
 
 lease-never-expires:
   rules: [12]
@@ -449,7 +453,7 @@ result-committed-separately:
 lost-commit-not-checked:
   rules: [15]
   description: "If the reply to `COMMIT` is lost, the worker retries without checking whether it succeeded."
-  scenarios: ["attempts: K8"]
+  scenarios: ["attempts: a lost COMMIT or a lost reply to it"]
 
 finished-job-committed:
   rules: [13, 15, 32]
@@ -760,7 +764,9 @@ content-missing-last-byte:
 record-omits-body:
   rules: [25]
   description: "The quarantine record omits the message body."
-  scenarios: ["five-messages: limit: 1", "invalid-messages: K14"]
+  scenarios:
+    - "five-messages: limit: 1"
+    - "invalid-messages: undecodable bodies are quarantined byte for byte"
 
 last-stage-from-first-attempt:
   rules: [25]
@@ -967,7 +973,7 @@ warning-omits-quarantine-receive:
 finished-job-failed:
   rules: [32]
   description: "The reconciler marks a finished job as failed."
-  scenarios: ["dead-letters: K16"]
+  scenarios: ["dead-letters: completed jobs in the dead-letter queue stay completed"]
 
 running-job-failed:
   rules: [32]
@@ -997,7 +1003,7 @@ failure-omits-last-error:
 finished-dead-letter-not-deleted:
   rules: [32]
   description: "The dead letter of a finished job is not deleted."
-  scenarios: ["dead-letters: K16"]
+  scenarios: ["dead-letters: completed jobs in the dead-letter queue stay completed"]
 
 dead-letter-deleted-first:
   rules: [32, 16]
@@ -1084,7 +1090,7 @@ status-counts-dead-workers:
   description: "`operator status` counts dead workers as alive."
   scenarios: ["operator: the status shows the number of in-flight, quarantined and pending jobs"]
 
-# Other ways to break the same rules.
+# Other ways to break the same requirements.
 transient-failure-resets-rejections:
   rules: [5]
   description: "A transient send failure resets the row's rejection count."
@@ -1214,7 +1220,7 @@ age-in-milliseconds:
 jobless-attempt-left-open:
   rules: [7, 9]
   description: "The attempt stays open after a message without a job is quarantined."
-  scenarios: ["invalid-messages: K14"]
+  scenarios: ["invalid-messages: undecodable bodies are quarantined byte for byte"]
 
 success-counted:
   rules: [8]
@@ -1242,7 +1248,7 @@ unknown-job-retried:
 undecodable-labeled-unknown-job:
   rules: [9, 26]
   description: "An undecodable message is labeled `unknown job`."
-  scenarios: ["invalid-messages: K14"]
+  scenarios: ["invalid-messages: undecodable bodies are quarantined byte for byte"]
 
 extended-too-late:
   rules: [11]
@@ -1517,7 +1523,7 @@ quarantined-job-failed:
 one-batch-reconciled:
   rules: [32]
   description: "`operator reconcile` stops after its first batch."
-  scenarios: ["dead-letters: K16"]
+  scenarios: ["dead-letters: completed jobs in the dead-letter queue stay completed"]
 
 no-backoff-when-throttled:
   rules: [21, 11]
