@@ -1,4 +1,4 @@
-# The judgments are those of examples/gallery/findings.md.
+# This short window is Celery's, and no setting closes it.
 celery-window:
   worth: harmless
   damage: [{ test: ['after "BRPOP"', 'before "HSET"'] }]
