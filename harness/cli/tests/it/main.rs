@@ -6,7 +6,6 @@
 
 mod analyze_histories;
 mod analyze_recordings;
-mod articles;
 mod check;
 mod check_manifest;
 mod cli_environment;
@@ -23,6 +22,7 @@ mod no_leak;
 mod no_summary_parsing;
 mod payments;
 mod reference;
+mod requirements;
 mod sandbox;
 mod scenario_names;
 mod serve_queue;

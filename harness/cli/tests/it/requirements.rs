@@ -1,7 +1,7 @@
-//! Checks the links from the README and `system/ARTICLES.md` to scenarios, code and mutants.
+//! Checks the links from the README and `system/RULES.md` to scenarios, code and mutants.
 //!
-//! After you move a scenario, run `UPDATE_DOCS=1 cargo test --test it articles` to correct the line
-//! numbers in the links.
+//! After you move a scenario, run `UPDATE_DOCS=1 cargo test --test it requirements` to correct the
+//! line numbers in the links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use crate::reference::harness_path;
 
-const ARTICLES: &str = "system/ARTICLES.md";
+const REQUIREMENTS: &str = "system/RULES.md";
 const SCENARIO_LINK: &str = r"\[(?<name>[^\]]+)\]\((?:\.\./)?(?<file>features/\S+\.feature)#L\d+\)";
 
 fn path(relative: &str) -> PathBuf {
@@ -79,7 +79,7 @@ struct Mutant {
 #[test]
 fn scenario_links_have_the_right_line() {
     let links = Regex::new(SCENARIO_LINK).unwrap();
-    for page in ["README.md", ARTICLES] {
+    for page in ["README.md", REQUIREMENTS] {
         let text = read(page);
         let corrected = links.replace_all(&text, |link: &Captures<'_>| {
             let (address, _) = link[0].rsplit_once("#L").unwrap();
@@ -88,7 +88,7 @@ fn scenario_links_have_the_right_line() {
         if corrected != text {
             assert!(
                 std::env::var_os("UPDATE_DOCS").is_some(),
-                "{page} is stale; run `UPDATE_DOCS=1 cargo test --test it articles`"
+                "{page} is stale; run `UPDATE_DOCS=1 cargo test --test it requirements`"
             );
             // Other tests read the page in parallel, so replace it atomically.
             let temporary = path(page).with_extension("tmp");
@@ -99,7 +99,7 @@ fn scenario_links_have_the_right_line() {
 }
 
 #[test]
-fn every_rule_has_code_and_a_mutant_that_its_scenario_catches() {
+fn every_requirement_has_code_and_a_mutant_that_its_scenario_catches() {
     let row = Regex::new(&format!(
         r"^\| .+ \| {SCENARIO_LINK} \| \[`(?<function>\w+)`\]\((?<source>src/\S+\.rs)\) \| \[`(?<mutant>[\w-]+)`\]\(mutants/mutants\.yaml\) \|$"
     ))
@@ -108,9 +108,9 @@ fn every_rule_has_code_and_a_mutant_that_its_scenario_catches() {
         serde_yaml::from_str(&read("system/mutants/mutants.yaml")).unwrap();
     let accepted: serde_json::Value =
         serde_json::from_str(&read("features/rehearsal-mutants.json")).unwrap();
-    let page = read(ARTICLES);
-    let rows = page.lines().filter(|line| line.starts_with("| "));
-    let rules: Vec<_> = rows.filter(|line| !line.starts_with("| Rule |")).collect();
+    let page = read(REQUIREMENTS);
+    let (_, map) = page.split_once("\n| Requirements |").unwrap();
+    let rules: Vec<_> = map.lines().filter(|line| line.starts_with("| ")).collect();
     assert!(!rules.is_empty());
     for rule in rules {
         let cells = row.captures(rule);
