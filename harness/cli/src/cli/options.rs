@@ -120,14 +120,23 @@ impl AcceptArguments {
         )))
     }
 
-    /// Reads the files before the run starts. Reading fails if another command wrote a file, so
-    /// `--accept` never overwrites that command's results.
+    /// Reads the files before the run starts. Reading fails if a file has another format, so
+    /// `--accept` never overwrites the results of another command.
     pub(super) fn open<T: AcceptedFile>(
         &self,
         manifest: &ManifestArgument,
     ) -> Result<AcceptedFiles<T>, CommandError> {
+        self.open_with_default(manifest, T::DEFAULT_FILE)
+    }
+
+    /// Like [`Self::open`], for a command whose default file has another `name`.
+    pub(super) fn open_with_default<T: AcceptedFile>(
+        &self,
+        manifest: &ManifestArgument,
+        name: &str,
+    ) -> Result<AcceptedFiles<T>, CommandError> {
         let resolve = |file: &PathBuf| match file.to_str() {
-            Some(DEFAULT_FILE) => manifest.sibling(T::DEFAULT_FILE),
+            Some(DEFAULT_FILE) => manifest.sibling(name),
             _ => file.clone(),
         };
         let read = |file: &Path| read_accepted(file).map_err(CommandError::invalid);

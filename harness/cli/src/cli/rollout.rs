@@ -19,9 +19,8 @@ use rehearsal_run::accepted::write_file;
 use rehearsal_run::shards::{Command, ShardFile, copy_files};
 use rehearsal_run::{Exit, Shard};
 use rehearsal_verdict::Severity;
-use rehearsal_verdict::rollout::{
-    AcceptedRollout, FILE, Gate, Judged, Order, Recording, Report, Request, judge,
-};
+use rehearsal_verdict::gate::AcceptedFindings;
+use rehearsal_verdict::rollout::{FILE, Gate, Judged, Order, Recording, Report, Request, judge};
 
 use super::merge::MergedShards;
 use super::old_version::{FromArguments, Samples};
@@ -99,7 +98,7 @@ pub(super) fn rollout(
     let new = new.with_samples().map_err(CommandError::invalid)?;
     let requests = arguments.report.requests(&system.reports())?;
     check_for_exploration(&requests)?;
-    let files = arguments.gate.files.open(&system.manifest)?;
+    let files = open_gate(&arguments.gate, &system.manifest)?;
     let old = arguments.from.open(application, new, Samples::Included)?;
     let _checkout = old.guard;
     let suite = Arc::new(application.suite_from_manifest(old.united));
@@ -184,6 +183,14 @@ pub(super) fn rollout(
     Ok(exit)
 }
 
+fn open_gate(
+    gate: &GateArguments,
+    manifest: &ManifestArgument,
+) -> Result<AcceptedFiles<AcceptedFindings>, CommandError> {
+    let name = AcceptedFindings::ROLLOUT_FILE;
+    gate.files.open_with_default(manifest, name)
+}
+
 fn write_shard_file(
     manifest: &Manifest,
     request: &Request,
@@ -247,7 +254,7 @@ pub(super) fn analyze(
     gate: &GateArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let files = gate.files.open(manifest)?;
+    let files = open_gate(gate, manifest)?;
     let current = manifest
         .is_available()
         .then(|| Manifest::load(&manifest.path()));
@@ -301,7 +308,7 @@ pub(super) fn merge(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     check_for_exploration(&options.requests)?;
-    let files = gate.files.open(&system.manifest)?;
+    let files = open_gate(gate, &system.manifest)?;
     let info = RunInfo {
         origin,
         ..system.new_run(shards.system(), 1)
@@ -360,7 +367,7 @@ impl Conclusion<'_> {
     /// Prints the results, writes the reports if there are `options`, and applies `--accept`. Returns the verdict.
     fn write(
         self,
-        files: AcceptedFiles<AcceptedRollout>,
+        files: AcceptedFiles<AcceptedFindings>,
         options: Option<ReportOptions>,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {

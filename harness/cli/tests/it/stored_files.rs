@@ -16,7 +16,6 @@ use rehearsal_mutate::AcceptedMutants;
 use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile, parse, read_accepted};
 use rehearsal_verdict::gate::AcceptedFindings;
-use rehearsal_verdict::rollout::AcceptedRollout;
 use serde_json::Value;
 
 use crate::sandbox::{CommandOutput, Sandbox};
@@ -76,18 +75,37 @@ fn each_command_opens_the_stored_files() {
 
 #[test]
 fn an_accepted_file_loses_nothing_and_gains_its_version() {
-    fn check<T: AcceptedFile>() {
-        let path = original(T::DEFAULT_FILE);
+    fn check<T: AcceptedFile>(name: &str) {
+        let path = original(name);
         let mut expected: Value = parse(&fs::read_to_string(&path).unwrap()).unwrap();
         expected["version"] = T::VERSION.into();
         let written = read_accepted::<T>(&path).unwrap().to_yaml();
         assert_eq!(parse::<Value>(&written).unwrap(), expected);
         assert_eq!(parse::<T>(&written).unwrap().to_yaml(), written);
     }
-    check::<KnownFailures>();
-    check::<AcceptedFindings>();
-    check::<AcceptedRollout>();
-    check::<AcceptedMutants>();
+    check::<KnownFailures>(KnownFailures::DEFAULT_FILE);
+    check::<AcceptedFindings>(AcceptedFindings::DEFAULT_FILE);
+    check::<AcceptedFindings>(AcceptedFindings::ROLLOUT_FILE);
+    check::<AcceptedMutants>(AcceptedMutants::DEFAULT_FILE);
+}
+
+#[test]
+fn an_exploration_and_a_rollout_can_share_an_accepted_file() {
+    let sandbox = copy();
+    for (exit, command) in [
+        (Exit::Failed, "analyze runs/rollout --accept both.yaml"),
+        (Exit::Failed, "analyze runs/explore --check both.yaml"),
+        (Exit::Failed, "analyze runs/explore --accept both.yaml"),
+        (Exit::Passed, "analyze runs/rollout --check both.yaml"),
+        (Exit::Failed, "analyze runs/rollout --accept both.yaml"),
+        (Exit::Passed, "analyze runs/explore --check both.yaml"),
+    ] {
+        let output = rehearse(&sandbox, command);
+        assert_eq!(output.exit, exit, "{command}\n{}{}", output.out, output.err);
+    }
+    for incomplete in ["version: 1", "{rollout: [], findings: []}"] {
+        assert!(parse::<AcceptedFindings>(incomplete).is_err());
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 pub(crate) mod conflict;
 pub mod coverage;
+pub(crate) mod direction;
 pub mod effects;
 pub mod error;
 pub(crate) mod fault_kind;

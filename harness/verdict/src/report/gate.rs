@@ -1,4 +1,4 @@
-//! The release gate of `rehearse explore`. `--accept` saves the findings, and `--check` compares
+//! The release gate of `explore` and `rollout`. `--accept` saves the findings, and `--check` compares
 //! new findings with the saved ones.
 //!
 //! An entry names a job, its damage, the classes of faults that cause it, and its amount under each fault. It
@@ -9,6 +9,7 @@
 
 mod amount;
 mod renames;
+mod rollout;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ use serde::Deserialize;
 
 use self::amount::{Amount, Excess};
 use self::renames::{Action, addresses, job_name, split_job};
+pub(crate) use self::rollout::AcceptedProblem;
 use crate::compare::{covers, with_current_masks};
 use crate::finding::{Finding, Piece, findings};
 use crate::judge::damage::{Damaged, Trigger, damage};
@@ -47,9 +49,8 @@ type Found = BTreeMap<Harm, BTreeMap<Faults, BTreeSet<usize>>>;
 
 /// The findings that a team has accepted, and what the exploration saw at that time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(try_from = "Sections")]
 pub struct AcceptedFindings {
-    #[serde(default)]
     version: Version<VERSION>,
     findings: Vec<Entry>,
     /// The faults that were tested, by process.
@@ -59,8 +60,51 @@ pub struct AcceptedFindings {
     /// The entries of `explore.ignore`.
     ignored: BTreeSet<String>,
     /// The job types that never ran.
+    untested: BTreeSet<String>,
+    /// The problems of a rollout, if one was ever accepted in this file.
+    rollout: Option<BTreeSet<AcceptedProblem>>,
+}
+
+/// An accepted file as it is written. It has the sections of an exploration, that of a rollout, or both.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Sections {
+    #[serde(default)]
+    version: Version<VERSION>,
+    findings: Option<Vec<Entry>>,
+    tested: Option<BTreeMap<String, BTreeSet<Trigger>>>,
+    effects: Option<BTreeSet<Effect>>,
+    ignored: Option<BTreeSet<String>>,
     #[serde(default)]
     untested: BTreeSet<String>,
+    rollout: Option<BTreeSet<AcceptedProblem>>,
+}
+
+impl TryFrom<Sections> for AcceptedFindings {
+    type Error = String;
+
+    fn try_from(file: Sections) -> Result<Self, String> {
+        // Without one of these, the gate would overlook what an exploration no longer sees.
+        let sections = [
+            ("findings", file.findings.is_some()),
+            ("tested", file.tested.is_some()),
+            ("effects", file.effects.is_some()),
+            ("ignored", file.ignored.is_some()),
+        ];
+        let is_rollout = file.rollout.is_some() && sections.iter().all(|(_, is_there)| !is_there);
+        match sections.iter().find(|(_, is_there)| !is_there) {
+            Some((name, _)) if !is_rollout => Err(format!("missing field `{name}`")),
+            _ => Ok(Self {
+                version: file.version,
+                findings: file.findings.unwrap_or_default(),
+                tested: file.tested.unwrap_or_default(),
+                effects: file.effects.unwrap_or_default(),
+                ignored: file.ignored.unwrap_or_default(),
+                untested: file.untested,
+                rollout: file.rollout,
+            }),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -486,6 +530,18 @@ impl GateResult {
 }
 
 impl AcceptedFindings {
+    /// The default path for a rollout, relative to the manifest's directory.
+    pub const ROLLOUT_FILE: &'static str = "rehearsal-rollout.yaml";
+
+    pub(crate) fn has_problem(&self, found: &AcceptedProblem) -> bool {
+        let mut problems = self.rollout.iter().flatten();
+        problems.any(|problem| problem.matches(found))
+    }
+
+    pub(crate) fn problems_mut(&mut self) -> &mut BTreeSet<AcceptedProblem> {
+        self.rollout.get_or_insert_default()
+    }
+
     /// Compares the findings of `run` with the accepted ones.
     pub fn check(&self, run: &GatedRun<'_>) -> GateResult {
         let found = run.found();
@@ -1063,6 +1119,11 @@ impl AcceptedFile for AcceptedFindings {
         let mut text = "# The findings that `rehearse explore --check` accepts. You can add a `reason` to each one.\n\
             # `rehearse explore --accept` rewrites this file, and keeps the reasons but not comments.\n"
             .to_owned();
+        let is_rollout =
+            self.rollout.is_some() && self.findings.is_empty() && self.tested.is_empty();
+        if is_rollout {
+            "# The problems that `rehearse rollout --check` accepts.\n".clone_into(&mut text);
+        }
         let _ = writeln!(text, "\nversion: {}", self.version);
         let mut section = |name: &str, empty: &str, items: Vec<String>| {
             let _ = match items.as_slice() {
@@ -1070,6 +1131,13 @@ impl AcceptedFile for AcceptedFindings {
                 items => writeln!(text, "\n{name}:\n{}", items.join("\n").trim_end()),
             };
         };
+        if let Some(problems) = &self.rollout {
+            let problems = problems.iter().map(AcceptedProblem::to_yaml);
+            section("rollout", "[]", problems.collect());
+        }
+        if is_rollout {
+            return text;
+        }
         let entries = self.findings.iter().map(|entry| {
             let damage = serde_json::json!(entry.damage);
             let faults: Vec<String> = entry.faults.iter().map(Faults::to_string).collect();

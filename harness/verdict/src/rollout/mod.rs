@@ -23,5 +23,5 @@ mod work;
 
 pub use self::judge::{Judged, Outcome, RolloutError, judge};
 pub use self::recording::{FILE, Failure, Form, Observation, Recording, Request, Subject};
-pub use self::report::{AcceptedRollout, Coverage, Gate, Mark, Report, TestedRun};
+pub use self::report::{Coverage, Gate, Mark, Report, TestedRun};
 pub use self::run::{Call, Cut, Direction, Order, Prologue, Run, Script, Step, WARM_UPS, Wait};

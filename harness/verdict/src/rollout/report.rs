@@ -1,16 +1,10 @@
 //! Turns the outcomes of a rollout into a deploy plan and one finding for each cause.
 
-use std::collections::BTreeSet;
-use std::fmt::Write as _;
-
 use indexmap::{IndexMap, IndexSet};
 use rehearsal_core::duration::describe;
-use rehearsal_core::format;
 use rehearsal_core::text::short_list;
 use rehearsal_manifest::Version;
 use rehearsal_run::Exit;
-use rehearsal_run::accepted::{AcceptedFile, scalar};
-use serde::Deserialize;
 
 use super::judge::{Doubt, Judged, Outcome};
 use super::problem::{Exception, Symptom};
@@ -20,73 +14,16 @@ use crate::cause::Owner;
 use crate::compare::DeviationKind;
 use crate::compare::with_current_masks;
 use crate::finding::Severity;
-use crate::report::gate::Status;
+use crate::report::gate::{AcceptedFindings, AcceptedProblem, Status};
 use crate::report::reported::{Basis, ReportedFinding, RolloutBasis, SharedProblems};
 
 /// A finding shows this many problems of each run.
 const MAX_PROBLEMS: usize = 3;
 
-/// The version of the accepted file's format.
-const VERSION: u32 = 1;
-
-/// The contents of `rehearsal-rollout.yaml`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AcceptedRollout {
-    #[serde(default)]
-    version: format::Version<VERSION>,
-    rollout: BTreeSet<AcceptedProblem>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct AcceptedProblem {
-    /// The kind of message.
-    job: String,
-    run: Direction,
-    /// The symptom, followed by the place or the error.
-    problem: String,
-}
-
-impl AcceptedRollout {
-    fn has(&self, found: &AcceptedProblem) -> bool {
-        self.rollout.iter().any(|entry| {
-            (&entry.job, entry.run) == (&found.job, found.run)
-                && with_current_masks(&entry.problem) == with_current_masks(&found.problem)
-        })
-    }
-}
-
-impl AcceptedFile for AcceptedRollout {
-    const DEFAULT_FILE: &'static str = "rehearsal-rollout.yaml";
-    const VERSION: u32 = VERSION;
-
-    fn to_yaml(&self) -> String {
-        let mut text = format!(
-            "# The problems that `rehearse rollout --check` accepts.\nversion: {}\nrollout:",
-            self.version
-        );
-        for AcceptedProblem { job, run, problem } in &self.rollout {
-            let run = run.to_string().replace(' ', "-");
-            let _ = write!(
-                text,
-                "\n  - {{ job: {}, run: {run}, problem: {} }}",
-                scalar(job),
-                scalar(problem)
-            );
-        }
-        text + if self.rollout.is_empty() {
-            " []\n"
-        } else {
-            "\n"
-        }
-    }
-}
-
 /// The options that decide which findings fail a run.
 #[derive(Clone, Copy, Default)]
 pub struct Gate<'a> {
-    pub accepted: Option<&'a AcceptedRollout>,
+    pub accepted: Option<&'a AcceptedFindings>,
     pub denies_warnings: bool,
 }
 
@@ -354,7 +291,7 @@ impl<'a> Report<'a> {
             let counted = tests.iter().filter(|test| self.counts(test.outcome));
             let is_known = counted
                 .flat_map(|test| entries(*test))
-                .all(|entry| accepted.has(&entry));
+                .all(|entry| accepted.has_problem(&entry));
             status = Some(if is_known { Status::Known } else { Status::New });
             verdict = if is_known { Exit::Passed } else { verdict };
         }
@@ -463,17 +400,17 @@ impl<'a> Report<'a> {
     }
 
     /// Replaces the entries of the tested jobs in `file` with their current problems.
-    pub fn accept(&self, file: &mut AcceptedRollout) {
+    pub fn accept(&self, file: &mut AcceptedFindings) {
         let is_tested = |kind: &String| self.jobs.iter().any(|job| job.kind == *kind);
         let is_whole = self.request.job_names.is_empty() && self.request.shard.is_none();
-        file.rollout
-            .retain(|entry| !is_whole && !is_tested(&entry.job));
+        let problems = file.problems_mut();
+        problems.retain(|entry| !is_whole && !is_tested(&entry.job));
         let tests = self.tests().filter(|test| {
             let mark = Mark::of(test.outcome);
             self.counts(test.outcome)
                 && (mark == Mark::Failed || mark == Mark::Warning && self.gate.denies_warnings)
         });
-        file.rollout.extend(tests.flat_map(entries));
+        problems.extend(tests.flat_map(entries));
     }
 }
 

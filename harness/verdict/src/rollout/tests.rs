@@ -271,7 +271,7 @@ fn a_failure_of_the_harness_leaves_no_answer() {
 
 #[test]
 fn an_accepted_finding_does_not_cover_another_one() {
-    let mut file = AcceptedRollout::default();
+    let mut file = crate::gate::AcceptedFindings::default();
     let known = action(false, &[(Script::NewMessage, discards(Old))]);
     known.report().accept(&mut file);
     let gate = Gate {
