@@ -19,6 +19,7 @@
 //! | `journal_file`, `packed` | Mask, compress and read a journal |
 //! | `results` | Writes the other files of a run, and merges runs |
 //! | `saved` | Keeps results between runs, and decides whose inputs have changed |
+//! | `repeat` | Runs the tests again that the gate is unsure about |
 //! | `recheck` | Makes the control runs that confirm the other saved results |
 
 #![allow(
@@ -34,6 +35,7 @@ mod journal_file;
 mod observe;
 mod packed;
 mod recheck;
+mod repeat;
 mod results;
 pub mod rollout;
 mod run;
@@ -46,6 +48,7 @@ pub use driver::{Progress, explore};
 pub use error::ExploreError;
 pub use exploration::Exploration;
 pub use observe::replay::{Replay, replay};
+pub use repeat::repeat_suspects;
 pub use results::{merge, read_journal, read_run};
 pub use run::trial::{Inspection, Suspicion};
 pub use system::timings::Timings;

@@ -2,13 +2,15 @@
 //! `--accept` saves the current failures to it, and `--check` passes a run that has no others.
 
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::{fmt, fs, io};
 
 use rehearsal_core::format::{self, Head, NewerFormat};
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::exit::Exit;
 
 /// The file in a run's directory that describes the run.
 pub(crate) const SHARD_FILE: &str = "shard.json";
@@ -58,6 +60,78 @@ pub fn read_accepted<T: AcceptedFile>(path: &Path) -> Result<T, AcceptedFileErro
         return Err(AcceptedFileError::Newer { path, format });
     }
     parse(&text).map_err(|cause| AcceptedFileError::Invalid { path, cause })
+}
+
+/// The files of `--check` and `--accept`.
+pub struct GateFiles<T> {
+    /// The contents of the `--check` file.
+    pub accepted: Option<T>,
+    /// The current contents of the `--accept` file, and its path.
+    output: Option<(T, PathBuf)>,
+}
+
+/// What has become of the `--accept` file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Acceptance {
+    Written(PathBuf),
+    Incomplete,
+    /// `--check` did not pass.
+    Rejected,
+}
+
+impl fmt::Display for Acceptance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reason = match self {
+            Self::Written(file) => {
+                return write!(f, "wrote accepted results to {}", file.display());
+            }
+            Self::Incomplete => "the results are incomplete",
+            Self::Rejected => "`--check` did not pass",
+        };
+        write!(f, "`--accept` saved nothing, because {reason}")
+    }
+}
+
+impl<T: AcceptedFile> GateFiles<T> {
+    /// Reads the files. Call this before the run starts.
+    ///
+    /// # Errors
+    /// If a file has another format, so that `accept` never overwrites the results of another command.
+    pub fn open(check: Option<&Path>, accept: Option<&Path>) -> Result<Self, AcceptedFileError> {
+        let output = match accept {
+            Some(file) if file.exists() => Some((read_accepted(file)?, file.to_owned())),
+            file => file.map(|file| (T::default(), file.to_owned())),
+        };
+        Ok(Self {
+            accepted: check.map(read_accepted).transpose()?,
+            output,
+        })
+    }
+
+    /// Updates the `--accept` file if there is one, unless the results are incomplete or `exit` shows that
+    /// `--check` has rejected them.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn accept(
+        self,
+        exit: Exit,
+        is_complete: bool,
+        update: impl FnOnce(&mut T),
+    ) -> Result<Option<Acceptance>, FileError> {
+        let Some((mut contents, file)) = self.output else {
+            return Ok(None);
+        };
+        Ok(Some(if !is_complete {
+            Acceptance::Incomplete
+        } else if self.accepted.is_some() && exit != Exit::Passed {
+            Acceptance::Rejected
+        } else {
+            update(&mut contents);
+            write_file(&file, &contents.to_yaml())?;
+            Acceptance::Written(file)
+        }))
+    }
 }
 
 /// Parses the text of an accepted file.

@@ -4,7 +4,6 @@ pub(super) mod analyze;
 mod progress;
 mod scope;
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -16,34 +15,29 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::{Exploration, ExploreError, explore as run, read_run};
+use rehearsal_explore::{Exploration, ExploreError, explore as run, read_run, repeat_suspects};
 use rehearsal_gherkin::{Evidence, RunInfo, RunResult};
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::sample::is_sample;
 use rehearsal_report::terminal::StatusBar;
 use rehearsal_report::{
     Explored, FindingReport, ReportOptions, Section, Stream, TestCommand, Tested, is_derived,
 };
+use rehearsal_run::accepted::GateFiles;
 use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun, Status};
-use rehearsal_verdict::{
-    Analysis, Effort, Journal, Mark, Outcome, Request, Severity, Summary, TestCase,
-};
+use rehearsal_verdict::{Analysis, Effort, Journal, Mark, Outcome, Request, Severity, Summary};
 
 use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
 use super::console::columns;
 use super::merge::MergedShards;
-use super::options::{AcceptedFiles, GateArguments, SystemArguments};
+use super::options::{GateArguments, SystemArguments, accept};
 use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, create_run_directory, print_tally, route,
     write_reports,
 };
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
-
-/// The subdirectory of a run for the tests that `--check` repeats.
-const REPEAT_DIRECTORY: &str = "repeat";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExploreArguments {
@@ -216,39 +210,6 @@ struct PreparedRun<'a> {
     denies_warnings: bool,
 }
 
-impl PreparedRun<'_> {
-    /// Returns the request for one more `round` of the tests that the gate wants to see again, if there are any.
-    fn repeat_of(
-        self,
-        exploration: &Exploration,
-        repeated: &[Outcome],
-        round: u32,
-    ) -> Option<Request> {
-        let suspects = self.accepted?.suspects(&GatedRun {
-            repeated,
-            denies_warnings: self.denies_warnings,
-            ..GatedRun::new(&exploration.plan, &exploration.outcomes, self.request)
-        });
-        // Each sample costs control runs of its own.
-        let samples = suspects
-            .iter()
-            .map(|test| test.kind.clone().filter(|kind| is_sample(kind)));
-        let samples: Option<BTreeSet<String>> = samples.collect();
-        (!suspects.is_empty() && !exploration.interrupted).then(|| Request {
-            only: suspects.iter().map(TestCase::key).collect(),
-            job_names: samples.into_iter().flatten().collect(),
-            directory: self.request.directory.join(match round {
-                1 => REPEAT_DIRECTORY.to_owned(),
-                _ => format!("{REPEAT_DIRECTORY}-{round}"),
-            }),
-            shard: None,
-            pairs: None,
-            until: None,
-            ..self.request.clone()
-        })
-    }
-}
-
 /// How to show the progress of an exploration.
 struct ProgressOutput<'a> {
     printer: ProgressPrinter<'a>,
@@ -284,28 +245,26 @@ fn run_tests(
         })
         .map_err(|error| to_gate_error(&error, sql, prepared.accepted.is_some()))?;
         printer.set_bar(None);
-        let mut repeated = Vec::new();
-        for round in 1.. {
-            let Some(repeat) = prepared.repeat_of(&exploration, &repeated, round) else {
-                break;
-            };
-            if round == 1 {
-                let count = plural(repeat.only.len(), "test");
-                console.print(&format!(
-                    "repeating {count} with new damage, after fresh control runs\n"
-                ));
-            }
-            // Without a further result, the earlier ones stand.
-            let again = std::fs::create_dir(&repeat.directory)
-                .ok()
-                .and_then(|()| run(environment, &repeat, None, &interrupt, &mut |_| {}).ok());
-            let outcomes = again.map_or_default(|again| again.outcomes);
-            let is_complete = outcomes.len() >= repeat.only.len();
-            repeated.extend(outcomes);
-            if !is_complete {
-                break;
-            }
-        }
+        let run = GatedRun {
+            denies_warnings: prepared.denies_warnings,
+            ..GatedRun::new(&exploration.plan, &exploration.outcomes, request)
+        };
+        let mut announce = |count| {
+            let count = plural(count, "test");
+            console.print(&format!(
+                "repeating {count} with new damage, after fresh control runs\n"
+            ));
+        };
+        let repeated = prepared.accepted.map_or_default(|accepted| {
+            repeat_suspects(
+                environment,
+                request,
+                accepted,
+                run,
+                &interrupt,
+                &mut announce,
+            )
+        });
         Ok((exploration, repeated))
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
@@ -393,7 +352,7 @@ fn print_findings(report: &Explored<'_>, sql: SqlDetail, console: &mut Console) 
 /// Applies `--deny` and `--check`. If every shard ended during its control runs, there is no plan to
 /// compare.
 fn summarize<'a>(
-    files: &AcceptedFiles<AcceptedFindings>,
+    files: &GateFiles<AcceptedFindings>,
     run: &GatedRun<'a>,
     shard: Option<Shard>,
     rerun: TestCommand,
@@ -439,20 +398,15 @@ impl Conclusion<'_> {
     /// verdict.
     fn write(
         self,
-        files: AcceptedFiles<AcceptedFindings>,
+        files: GateFiles<AcceptedFindings>,
         info: &RunInfo,
         manifest: &Path,
         options: Option<ReportOptions>,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
-        // A test with a harness error may have been the only one to show a finding.
         let is_complete = self.evidence.is_empty()
             && self.report.summary.shortfall().is_none()
-            && self
-                .run
-                .outcomes
-                .iter()
-                .all(|outcome| outcome.mark != Mark::Error);
+            && !self.run.has_harness_error();
         let results =
             self.report
                 .tested()
@@ -462,7 +416,8 @@ impl Conclusion<'_> {
         let written = options.map_or(Exit::Passed, |options| {
             write_reports(&results, options, console)
         });
-        files.save(
+        accept(
+            files,
             exit,
             is_complete,
             |accepted| accepted.accept(&self.run),

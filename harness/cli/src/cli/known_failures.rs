@@ -2,8 +2,9 @@
 
 use rehearsal_gherkin::{KnownFailures, Listener, RunEvent, RunResult};
 use rehearsal_run::Exit;
+use rehearsal_run::accepted::GateFiles;
 
-use super::options::AcceptedFiles;
+use super::options::accept;
 use super::{CommandError, Console};
 
 /// Passes events on to `reports` as the gate judges them, so that every report has its verdict.
@@ -37,7 +38,7 @@ impl Listener for Gated<'_> {
 
 /// Saves the failures in `result` if `--accept` asks for that. Returns the verdict of the gate.
 pub(super) fn conclude(
-    files: AcceptedFiles<KnownFailures>,
+    files: GateFiles<KnownFailures>,
     result: &RunResult,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
@@ -47,6 +48,12 @@ pub(super) fn conclude(
         .map_or(result.exit, |known| known.check(result).exit);
     // A scenario that never ran, for example because of `--fail-fast`, might have failed.
     let is_complete = result.exit != Exit::Interrupted && result.skipped() == 0;
-    files.save(exit, is_complete, |known| known.accept(result), console)?;
+    accept(
+        files,
+        exit,
+        is_complete,
+        |known| known.accept(result),
+        console,
+    )?;
     Ok(exit)
 }

@@ -15,10 +15,11 @@ use rehearsal_mutate::{
 use rehearsal_report::terminal::results::plural;
 use rehearsal_report::update_latest;
 use rehearsal_run::accepted::FileError;
+use rehearsal_run::accepted::GateFiles;
 use rehearsal_run::shards::{Command, ShardFile, Shards};
 use rehearsal_run::{Exit, Shard};
 
-use super::options::{AcceptArguments, AcceptedFiles, SystemArguments};
+use super::options::{AcceptArguments, SystemArguments, accept};
 use super::selection::parse_all;
 use super::{Application, CommandError, Console, FEATURES};
 
@@ -103,7 +104,7 @@ impl MutateArguments {
 
 /// Applies `--check` and `--accept` to the results, and returns the exit status.
 fn apply_gate(
-    files: AcceptedFiles<AcceptedMutants>,
+    files: GateFiles<AcceptedMutants>,
     results: &Results,
     coverage: &Coverage,
     console: &mut Console,
@@ -122,7 +123,8 @@ fn apply_gate(
         }
         None => Summary { results }.exit(),
     };
-    files.save(
+    accept(
+        files,
         exit,
         true,
         |accepted| coverage.accept(accepted, results),

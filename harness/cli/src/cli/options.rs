@@ -8,7 +8,7 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::{Project as _, RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
 use rehearsal_run::Exit;
-use rehearsal_run::accepted::{AcceptedFile, read_accepted, write_file};
+use rehearsal_run::accepted::{AcceptedFile, GateFiles};
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
 
@@ -120,12 +120,11 @@ impl AcceptArguments {
         )))
     }
 
-    /// Reads the files before the run starts. Reading fails if a file has another format, so
-    /// `--accept` never overwrites the results of another command.
+    /// Reads the files before the run starts. See [`GateFiles::open`].
     pub(super) fn open<T: AcceptedFile>(
         &self,
         manifest: &ManifestArgument,
-    ) -> Result<AcceptedFiles<T>, CommandError> {
+    ) -> Result<GateFiles<T>, CommandError> {
         self.open_with_default(manifest, T::DEFAULT_FILE)
     }
 
@@ -134,21 +133,13 @@ impl AcceptArguments {
         &self,
         manifest: &ManifestArgument,
         name: &str,
-    ) -> Result<AcceptedFiles<T>, CommandError> {
+    ) -> Result<GateFiles<T>, CommandError> {
         let resolve = |file: &PathBuf| match file.to_str() {
             Some(DEFAULT_FILE) => manifest.sibling(name),
             _ => file.clone(),
         };
-        let read = |file: &Path| read_accepted(file).map_err(CommandError::invalid);
-        let output = match self.accept.as_ref().map(resolve) {
-            Some(file) if file.exists() => Some((read(&file)?, file)),
-            file => file.map(|file| (T::default(), file)),
-        };
-        let accepted = self.check.as_ref().map(|file| read(&resolve(file)));
-        Ok(AcceptedFiles {
-            accepted: accepted.transpose()?,
-            output,
-        })
+        let [check, accept] = [&self.check, &self.accept].map(|file| file.as_ref().map(resolve));
+        GateFiles::open(check.as_deref(), accept.as_deref()).map_err(CommandError::invalid)
     }
 
     /// Returns the arguments that save to the file of `--check`.
@@ -204,36 +195,17 @@ impl GateArguments {
     }
 }
 
-/// The files of `--check` and `--accept`.
-pub(super) struct AcceptedFiles<T> {
-    /// The contents of the `--check` file.
-    pub(super) accepted: Option<T>,
-    /// The current contents of the `--accept` file, and its path.
-    output: Option<(T, PathBuf)>,
-}
-
-impl<T: AcceptedFile> AcceptedFiles<T> {
-    /// Updates the `--accept` file, unless the results are incomplete or `exit` shows that `--check`
-    /// has rejected them.
-    pub(super) fn save(
-        self,
-        exit: Exit,
-        is_complete: bool,
-        update: impl FnOnce(&mut T),
-        console: &mut Console,
-    ) -> Result<(), CommandError> {
-        let Some((mut contents, file)) = self.output else {
-            return Ok(());
-        };
-        if !is_complete {
-            console.print("`--accept` saved nothing, because the results are incomplete\n");
-        } else if self.accepted.is_some() && exit != Exit::Passed {
-            console.print("`--accept` saved nothing, because `--check` did not pass\n");
-        } else {
-            update(&mut contents);
-            write_file(&file, &contents.to_yaml()).map_err(CommandError::harness_error)?;
-            console.print(&format!("wrote accepted results to {}\n", file.display()));
-        }
-        Ok(())
+/// Applies `--accept`, and says what has become of its file. See [`GateFiles::accept`].
+pub(super) fn accept<T: AcceptedFile>(
+    files: GateFiles<T>,
+    exit: Exit,
+    is_complete: bool,
+    update: impl FnOnce(&mut T),
+    console: &mut Console,
+) -> Result<(), CommandError> {
+    let acceptance = files.accept(exit, is_complete, update);
+    if let Some(acceptance) = acceptance.map_err(CommandError::harness_error)? {
+        console.print(&format!("{acceptance}\n"));
     }
+    Ok(())
 }

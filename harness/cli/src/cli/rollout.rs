@@ -15,7 +15,7 @@ use rehearsal_explore::rollout::{self as driver, Progress, RolloutError, Setup};
 use rehearsal_gherkin::{Evidence, RunInfo, RunOptions};
 use rehearsal_manifest::Manifest;
 use rehearsal_report::{ReportOptions, RolledOut, Tested, is_derived};
-use rehearsal_run::accepted::write_file;
+use rehearsal_run::accepted::{GateFiles, write_file};
 use rehearsal_run::shards::{Command, ShardFile, copy_files};
 use rehearsal_run::{Exit, Shard};
 use rehearsal_verdict::Severity;
@@ -24,7 +24,7 @@ use rehearsal_verdict::rollout::{FILE, Gate, Judged, Order, Recording, Report, R
 
 use super::merge::MergedShards;
 use super::old_version::{FromArguments, Samples};
-use super::options::{AcceptedFiles, GateArguments, SystemArguments};
+use super::options::{GateArguments, SystemArguments, accept};
 use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, create_run_directory, print_tally, route,
     write_reports,
@@ -186,7 +186,7 @@ pub(super) fn rollout(
 fn open_gate(
     gate: &GateArguments,
     manifest: &ManifestArgument,
-) -> Result<AcceptedFiles<AcceptedFindings>, CommandError> {
+) -> Result<GateFiles<AcceptedFindings>, CommandError> {
     let name = AcceptedFindings::ROLLOUT_FILE;
     gate.files.open_with_default(manifest, name)
 }
@@ -367,7 +367,7 @@ impl Conclusion<'_> {
     /// Prints the results, writes the reports if there are `options`, and applies `--accept`. Returns the verdict.
     fn write(
         self,
-        files: AcceptedFiles<AcceptedFindings>,
+        files: GateFiles<AcceptedFindings>,
         options: Option<ReportOptions>,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
@@ -438,7 +438,8 @@ impl Conclusion<'_> {
                 checked.rerun(None)
             ));
         }
-        files.save(
+        accept(
+            files,
             result.exit,
             is_complete,
             |file| report.accept(file),

@@ -1,15 +1,18 @@
 //! Runs an exploration from a Rust test.
 
 use std::num::{NonZeroU32, NonZeroUsize};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
-use rehearsal_explore::ExploreError;
+use rehearsal_explore::{ExploreError, repeat_suspects};
 use rehearsal_gherkin::{Evidence, RunInfo, RunOptions};
 use rehearsal_report::{Explored, RerunCommand, TestCommand, Tested, describe_errors};
+use rehearsal_run::accepted::GateFiles;
 use rehearsal_run::{Exit, Interrupt};
+use rehearsal_verdict::gate::{AcceptedFindings, GatedRun};
 use rehearsal_verdict::{Coverage, FaultKind, Finding, JudgeError, Outcome, Request, Summary};
 
 use super::outcome::Verdict;
@@ -33,6 +36,8 @@ pub struct ExploreOptions {
     thorough: bool,
     real_time: bool,
     denies_warnings: bool,
+    check: Option<PathBuf>,
+    accept: Option<PathBuf>,
 }
 
 impl ExploreOptions {
@@ -87,6 +92,20 @@ impl ExploreOptions {
     /// Fails for a warning as for an error, like `--deny warnings`.
     pub fn deny_warnings(mut self) -> Self {
         self.denies_warnings = true;
+        self
+    }
+
+    /// Fails only for findings that the accepted `file` lacks, like `--check FILE`. A relative path starts at
+    /// the current directory, which is the package's in a Cargo test.
+    pub fn check(mut self, file: impl Into<PathBuf>) -> Self {
+        self.check = Some(file.into());
+        self
+    }
+
+    /// Saves the findings to the accepted `file`, like `--accept FILE`. This does not change the verdict. Together
+    /// with [`Self::check`], the file is saved only if the check passes.
+    pub fn accept(mut self, file: impl Into<PathBuf>) -> Self {
+        self.accept = Some(file.into());
         self
     }
 
@@ -237,12 +256,24 @@ impl Exploration {
         let point = std::env::var(POINT_VARIABLE)
             .ok()
             .filter(|id| !id.is_empty());
+        // A single test is for looking at one result, and says nothing about the others.
+        let [check, accept] = [&options.check, &options.accept]
+            .map(|file| file.as_deref().filter(|_| point.is_none()));
+        let files = match GateFiles::<AcceptedFindings>::open(check, accept) {
+            Ok(files) => files,
+            Err(error) => return Self::invalid(error.to_string()),
+        };
         let selection = options.describe_selection(point.as_deref());
         let (run, _directory) = test_target::new_run(target, &*suite, &selection, is_complete);
-        let (explored, mut evidence) = explore(&suite, &run, options, point.clone(), interrupt);
-        let report = explored.as_ref().map(|explored| Explored {
-            summary: Summary::new(&explored.plan, &explored.outcomes)
-                .with_denied_warnings(options.denies_warnings),
+        let accepted = files.accepted.as_ref();
+        let (finished, mut evidence) =
+            explore(&suite, &run, options, accepted, point.clone(), interrupt);
+        let explored = finished.as_ref().map(|finished| &finished.exploration);
+        let gated = finished.as_ref().map(|finished| finished.gated(options));
+        let report = gated.map(|gated| Explored {
+            summary: Summary::new(gated.plan, gated.outcomes)
+                .with_denied_warnings(options.denies_warnings)
+                .with_gate(accepted.map(|accepted| accepted.check(&gated))),
             rerun: TestCommand::Test {
                 variable: POINT_VARIABLE,
                 command: test_command.to_owned(),
@@ -252,7 +283,7 @@ impl Exploration {
         // notes and problems that follow it.
         let sql = SqlDetail::Short;
         let mut text = String::new();
-        if let Some((report, explored)) = report.as_ref().zip(explored.as_ref()) {
+        if let Some((report, explored)) = report.as_ref().zip(explored) {
             text = report.text(&explored.effort, sql);
             let saved = report.save(&explored.effort, &run.directory).err();
             evidence
@@ -264,6 +295,13 @@ impl Exploration {
             lines.push(sql.format_text(&problem.message));
             lines.extend(problem.help.iter().map(|help| format!("help: {help}")));
         }
+        let summary = report.as_ref().map(|report| &report.summary);
+        let gate = summary.and_then(Summary::gate).into_iter();
+        let changes = gate.flat_map(|gate| &gate.lines);
+        lines.extend(changes.map(|(status, line)| format!("{status}: {line}")));
+        let is_complete = evidence.is_empty()
+            && summary.is_some_and(|summary| summary.shortfall().is_none())
+            && gated.is_some_and(|gated| !gated.has_harness_error());
         // Write the reports. Their results also decide the exit code.
         let manifest = &suite.manifest().path;
         let tested = report
@@ -273,7 +311,7 @@ impl Exploration {
         let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
         let mut reports = test_target::report_options(target, rerun).into_reports(&run);
         results.replay(&mut reports);
-        let exit = if reports.errors().is_empty() {
+        let mut exit = if reports.errors().is_empty() {
             lines.push(format!(
                 "report: {}",
                 run.directory.join("report.html").display()
@@ -284,7 +322,16 @@ impl Exploration {
             lines.extend(describe_errors(reports.errors()));
             Exit::HarnessError
         };
+        let update = |file: &mut AcceptedFindings| gated.iter().for_each(|run| file.accept(run));
+        match files.accept(exit, is_complete, update) {
+            Ok(acceptance) => lines.extend(acceptance.as_ref().map(ToString::to_string)),
+            Err(error) => {
+                lines.push(error.to_string());
+                exit = Exit::HarnessError;
+            }
+        }
         let findings = report.map_or_default(|report| report.summary.into_findings());
+        let explored = finished.map(|finished| finished.exploration);
         let explored = explored.map(|explored| (explored.outcomes, explored.plan.coverage));
         let (tests, coverage) = explored.unwrap_or_default();
         Self {
@@ -297,17 +344,39 @@ impl Exploration {
     }
 }
 
+/// An exploration, with the tests that the gate has repeated.
+struct Finished {
+    request: Request,
+    exploration: rehearsal_explore::Exploration,
+    repeated: Vec<Outcome>,
+}
+
+impl Finished {
+    fn gated(&self, options: &ExploreOptions) -> GatedRun<'_> {
+        let exploration = &self.exploration;
+        GatedRun {
+            repeated: &self.repeated,
+            denies_warnings: options.denies_warnings,
+            ..GatedRun::new(&exploration.plan, &exploration.outcomes, &self.request)
+        }
+    }
+}
+
 /// Returns the results, if there are any, and the problems that belong to no test.
 fn explore(
     suite: &Arc<Suite>,
     run: &Arc<RunInfo>,
     options: &ExploreOptions,
+    accepted: Option<&AcceptedFindings>,
     point: Option<String>,
     interrupt: &Interrupt,
-) -> (Option<rehearsal_explore::Exploration>, Vec<Evidence>) {
+) -> (Option<Finished>, Vec<Evidence>) {
     let to_evidence = |error: ExploreError| Evidence {
         help: error.help(),
-        ..Evidence::new(error.exit(), error.to_string())
+        ..Evidence::new(
+            accepted.map_or(error.exit(), |_| error.exit_of_gate()),
+            error.to_string(),
+        )
     };
     let request = Request {
         seed: run.seed,
@@ -323,10 +392,26 @@ fn explore(
     if let Err(error) = JudgeError::check_processes(&request.processes, suite.manifest()) {
         return (None, vec![to_evidence(error.into())]);
     }
-    let explore = |environment: &_| {
-        rehearsal_explore::explore(environment, &request, None, interrupt, &mut |_| {})
-    };
-    let (result, failure) = suite.with_environment(run, interrupt, |_| {}, explore);
+    let (result, failure) = suite.with_environment(
+        run,
+        interrupt,
+        |_| {},
+        |shared| {
+            let exploration =
+                rehearsal_explore::explore(shared, &request, None, interrupt, &mut |_| {})?;
+            let mut finished = Finished {
+                request: request.clone(),
+                exploration,
+                repeated: Vec::new(),
+            };
+            if let Some(accepted) = accepted {
+                let run = finished.gated(options);
+                finished.repeated =
+                    repeat_suspects(shared, &request, accepted, run, interrupt, &mut |_| {});
+            }
+            Ok(finished)
+        },
+    );
     let mut evidence = Vec::from_iter(failure);
     let explored = result.and_then(|result| {
         result
@@ -342,8 +427,6 @@ fn explore(
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::*;
 
     fn request(options: &ExploreOptions, point: Option<&str>) -> Result<Request, &'static str> {

@@ -194,6 +194,10 @@ fn detects_protocol_from_compose_image() {
 
 /// Explores a worker on the toy queue, which acknowledges its batches `early` or `late`.
 fn explore(when: &str, verdict: Verdict) -> Exploration {
+    explore_with(ExploreOptions::new(), when, verdict)
+}
+
+fn explore_with(options: ExploreOptions, when: &str, verdict: Verdict) -> Exploration {
     register();
     let directory = tempfile::tempdir().unwrap();
     let manifest = directory.path().join("rehearsal.yaml");
@@ -203,10 +207,23 @@ fn explore(when: &str, verdict: Verdict) -> Exploration {
         include_str!("consumer.py"),
     )
     .unwrap();
-    let options = ExploreOptions::new().faults([FaultKind::Kill, FaultKind::Redelivered]);
+    let options = options.faults([FaultKind::Kill, FaultKind::Redelivered]);
     Harness::new(manifest)
         .reports(directory.path().join("reports"))
         .explore_expecting(verdict, &options)
+}
+
+#[test]
+fn the_gate_passes_only_accepted_findings() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("accepted.yaml");
+    let check = || ExploreOptions::new().check(&file);
+    let accept = || ExploreOptions::new().accept(&file);
+    explore_with(check(), "early", Verdict::Invalid);
+    explore_with(accept(), "late", Verdict::Passed);
+    explore_with(check(), "early", Verdict::Failed);
+    explore_with(accept(), "early", Verdict::Failed);
+    explore_with(check(), "early", Verdict::Passed);
 }
 
 #[test]

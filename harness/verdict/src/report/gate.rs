@@ -213,6 +213,11 @@ impl<'a> GatedRun<'a> {
         }
     }
 
+    /// Such a test may have been the only one to show a finding, so the run must not be accepted.
+    pub fn has_harness_error(&self) -> bool {
+        self.outcomes.iter().any(|one| one.mark == Mark::Error)
+    }
+
     /// Returns whether the options of the run ask for the tests of `trigger` in `process`.
     fn selects(&self, process: &str, trigger: Trigger) -> bool {
         let mut faults = std::iter::once(trigger.fault).chain(trigger.then);
