@@ -14,7 +14,7 @@ def saved(directory, label):
 
 def is_merge(run):
     """Returns whether `rehearse merge` has written the directory `run`."""
-    return (run / "options.json").exists() and not (run / "shard.json").exists()
+    return any((run / name).exists() for name in ("options.json", ROLLOUT)) and not (run / "shard.json").exists()
 
 
 def decompress(content):
@@ -44,6 +44,8 @@ class Collector:
             # The gate repeats a few tests there, which is no exploration of its own.
             # Neither is a merge, or a journal that a full disk has cut off.
             is_own_run = path.parent.name.partition("-")[0] != "repeat" and not is_merge(path.parent)
+            # A rollout that has ended with an error has no report to compare.
+            is_own_run &= path.name != ROLLOUT or path.with_name("report.txt").exists()
             if content not in self.seen and is_own_run and (text := decompress(content)):
                 self.seen.add(content)
                 self.texts.append(self.make_portable(text))

@@ -16,7 +16,7 @@ use rehearsal_core::evidence::interned::{self, Scope};
 use rehearsal_core::format::{self, Version};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Shard;
-use serde::de::Error as _;
+use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Serialize};
 
 use crate::analysis::{Analysis, analyze};
@@ -75,21 +75,17 @@ impl Journal {
     /// # Errors
     /// If `text` is damaged, or is from a newer release.
     pub fn parse(text: &str) -> Result<Self, FormatError> {
-        let (complete, _) = text.rsplit_once('\n').unwrap_or_default();
-        let Some((header, records)) = complete.split_once('\n') else {
-            return Self::parse_first_version(text);
+        let Some(Records { shard, records }) = read_records(text)? else {
+            let newest: Recording = parse_first_version(text)?;
+            return Ok(Self {
+                shard: newest.request.shard,
+                earlier: Vec::new(),
+                newest,
+            });
         };
-        format::check_json(header, VERSION)?;
-        let Header { shard, .. } = serde_json::from_str(header)?;
         let mut batches: Vec<Recording> = Vec::new();
-        let mut scope = Scope::default();
         let no_batch = || serde_json::Error::custom("a record comes before the first batch");
-        for line in records.split('\n') {
-            if line.starts_with(r#"{"batch":"#) {
-                scope = Scope::default();
-            }
-            let record: Record<Recording, RecordedTest> =
-                scope.enter(|| serde_json::from_str(line))?;
+        for record in records {
             match (record, batches.last_mut()) {
                 (Record::Batch(batch), _) => batches.push(batch),
                 (_, None) => return Err(no_batch().into()),
@@ -115,21 +111,6 @@ impl Journal {
             newest: batches.pop().ok_or_else(no_batch)?,
             earlier: batches,
         })
-    }
-
-    /// The first version of the format has one batch with all its tests, on one line.
-    fn parse_first_version(text: &str) -> Result<Self, FormatError> {
-        match interned::scope(|| serde_json::from_str::<Recording>(text)) {
-            Ok(newest) => Ok(Self {
-                shard: newest.request.shard,
-                earlier: Vec::new(),
-                newest,
-            }),
-            Err(error) => {
-                format::check_json(text, VERSION)?;
-                Err(error.into())
-            }
-        }
     }
 
     /// Returns the line that comes before the first batch.
@@ -318,7 +299,42 @@ impl Writer {
     }
 }
 
-fn line(value: &impl Serialize) -> String {
+/// The lines of a journal.
+pub(crate) struct Records<R> {
+    shard: Option<Shard>,
+    pub(crate) records: Vec<R>,
+}
+
+/// Reads all complete lines. Returns `None` if `text` has no line after a header.
+pub(crate) fn read_records<R: DeserializeOwned>(
+    text: &str,
+) -> Result<Option<Records<R>>, FormatError> {
+    let (complete, _) = text.rsplit_once('\n').unwrap_or_default();
+    let Some((header, lines)) = complete.split_once('\n') else {
+        return Ok(None);
+    };
+    format::check_json(header, VERSION)?;
+    let Header { shard, .. } = serde_json::from_str(header)?;
+    let mut scope = Scope::default();
+    let records = lines.split('\n').map(|line| {
+        if line.starts_with(r#"{"batch":"#) {
+            scope = Scope::default();
+        }
+        scope.enter(|| serde_json::from_str(line))
+    });
+    let records = records.collect::<Result<_, _>>()?;
+    Ok(Some(Records { shard, records }))
+}
+
+/// The first version of the format has one batch with all its runs, on one line.
+pub(crate) fn parse_first_version<B: DeserializeOwned>(text: &str) -> Result<B, FormatError> {
+    interned::scope(|| serde_json::from_str(text)).or_else(|error| {
+        format::check_json(text, VERSION)?;
+        Err(error.into())
+    })
+}
+
+pub(crate) fn line(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("a record is always serializable") + "\n"
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,16 +11,16 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _};
 use rehearsal_core::duration::describe;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::rollout::{self as driver, Progress, RolloutError, Setup};
+use rehearsal_explore::rollout::{self as driver, Progress, Rollout, RolloutError, Setup};
 use rehearsal_gherkin::{Evidence, RunInfo, RunOptions};
 use rehearsal_manifest::Manifest;
 use rehearsal_report::{ReportOptions, RolledOut, Tested, is_derived};
 use rehearsal_run::accepted::{GateFiles, write_file};
-use rehearsal_run::shards::{Command, ShardFile, copy_files};
+use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard};
 use rehearsal_verdict::Severity;
 use rehearsal_verdict::gate::AcceptedFindings;
-use rehearsal_verdict::rollout::{FILE, Gate, Judged, Order, Recording, Report, Request, judge};
+use rehearsal_verdict::rollout::{FILE, Gate, Journal, Judged, Order, Report, Request};
 
 use super::merge::MergedShards;
 use super::old_version::{FromArguments, Samples};
@@ -56,6 +56,14 @@ pub(super) struct RolloutArguments {
     /// Number of runs to make in parallel [default: two per CPU core]
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
+    /// Keep the kinds of message that the run in the directory RUN has finished, and test only the rest
+    ///
+    /// Pass the same options as for that run.
+    #[arg(long, value_name = "RUN")]
+    resume: Option<PathBuf>,
+    /// Show where the time went
+    #[arg(long)]
+    timings: bool,
     #[command(flatten)]
     system: SystemArguments,
     #[command(flatten)]
@@ -81,6 +89,24 @@ fn order_parser() -> impl clap::builder::TypedValueParser<Value = Order> {
     })
 }
 
+impl RolloutArguments {
+    /// Returns the request, and the arguments that choose its runs.
+    fn to_request(&self) -> (Request, Vec<String>) {
+        let request = Request {
+            from: self.from.to_args(),
+            overlap: self.overlap,
+            order: self.deploy,
+            needs_rollback: self.rollback,
+            job_names: self.job.clone(),
+            shard: self.shard,
+        };
+        let jobs = self.job.iter().map(|name| format!("--job={name}"));
+        let selection = request.from.iter().cloned().chain(jobs);
+        let selection = selection.chain(self.shard.map(Shard::to_arg)).collect();
+        (request, selection)
+    }
+}
+
 pub(super) fn rollout(
     application: &Application,
     arguments: &RolloutArguments,
@@ -102,22 +128,15 @@ pub(super) fn rollout(
     let old = arguments.from.open(application, new, Samples::Included)?;
     let _checkout = old.guard;
     let suite = Arc::new(application.suite_from_manifest(old.united));
-    let request = Request {
-        from: arguments.from.to_args(),
-        overlap: arguments.overlap,
-        order: arguments.deploy,
-        needs_rollback: arguments.rollback,
-        job_names: arguments.job.clone(),
-        shard: arguments.shard,
-    };
-    let jobs = arguments.job.iter().map(|name| format!("--job={name}"));
-    let selection = request.from.iter().cloned().chain(jobs);
-    let selection = selection
-        .chain(arguments.shard.map(Shard::to_arg))
-        .collect::<Vec<_>>();
+    let (request, selection) = arguments.to_request();
+    // `latest` is about to mean the new run.
+    let earlier = arguments
+        .resume
+        .as_ref()
+        .map(|run| system.run_directory(run));
     let info = Arc::new(system.new_tested_run(&suite, 1, &selection));
     let _directory = create_run_directory(&info)?;
-    write_shard_file(suite.manifest(), &request, &info)?;
+    let resumed = start(suite.manifest(), &request, &info, earlier.as_deref())?;
     let (mut options, _) = route(requests, system, console);
     options.keep = arguments.keep.keep;
     options
@@ -132,6 +151,7 @@ pub(super) fn rollout(
     }
     let exploration = rehearsal_verdict::Request {
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
+        measures_cpu: arguments.timings,
         ..rehearsal_verdict::Request::new(info.id.to_string(), info.directory.clone())
     };
     let setup = Setup {
@@ -139,6 +159,7 @@ pub(super) fn rollout(
         request: &request,
         has_old_manifest: old.has_manifest,
         unbuilt: old.unbuilt,
+        resumed: earlier.as_deref().zip(resumed),
     };
     let started = Instant::now();
     let interrupt = console.interrupt.clone();
@@ -151,7 +172,11 @@ pub(super) fn rollout(
     });
     let ran = ran
         .and_then(|ran| ran.ok_or_else(|| CommandError::interrupted("interrupted before any run")));
-    let (recording, jobs) = match ran {
+    let Rollout {
+        journal,
+        jobs,
+        timings,
+    } = match ran {
         Ok(ran) => ran,
         Err(error) => {
             let results = Tested::nothing().into_results(
@@ -164,11 +189,19 @@ pub(super) fn rollout(
             return Err(error);
         }
     };
-    let interruption = interrupt
-        .is_raised()
-        .then(|| Evidence::new(Exit::Interrupted, "interrupted"));
+    if arguments.timings {
+        console.print(&timings.to_string());
+    }
+    let interruption = interrupt.is_raised().then(|| {
+        let message = format!(
+            "interrupted; to go on, add `--resume {}`",
+            info.directory.display()
+        );
+        console.print(&format!("{message}\n"));
+        Evidence::new(Exit::Interrupted, message)
+    });
     let conclusion = Conclusion {
-        recording: &recording,
+        journal: &journal,
         jobs: &jobs,
         system,
         gate: &arguments.gate,
@@ -191,11 +224,13 @@ fn open_gate(
     gate.files.open_with_default(manifest, name)
 }
 
-fn write_shard_file(
+/// Describes the run in its directory. Returns the journal of the `earlier` run, if that has one.
+fn start(
     manifest: &Manifest,
     request: &Request,
     info: &RunInfo,
-) -> Result<(), CommandError> {
+    earlier: Option<&Path>,
+) -> Result<Option<Journal>, CommandError> {
     let options = Request {
         shard: None,
         ..request.clone()
@@ -203,11 +238,20 @@ fn write_shard_file(
     let mut work = driver::selected_kinds(manifest, request);
     work.push(format!("{options:?}"));
     let file = ShardFile::new(Command::Rollout, &manifest.name, request.shard);
-    let written = file
-        .with_sources(&manifest.path)
-        .with_work(work)
-        .write(&info.directory);
-    written.map_err(CommandError::harness_error)
+    let mut file = file.with_sources(&manifest.path).with_work(work);
+    if let Some(run) = earlier {
+        file = file.resuming(run).map_err(CommandError::invalid)?;
+    }
+    let written = file.write(&info.directory);
+    written.map_err(CommandError::harness_error)?;
+    earlier.map_or(Ok(None), read_run)
+}
+
+/// A run that has ended early has no journal.
+fn read_run(directory: &Path) -> Result<Option<Journal>, CommandError> {
+    let path = directory.join(FILE);
+    let journal = path.exists().then(|| driver::read_journal(&path));
+    journal.transpose().map_err(CommandError::invalid)
 }
 
 fn to_command_error(error: &RolloutError) -> CommandError {
@@ -233,8 +277,15 @@ impl<'a> ProgressPrinter<'a> {
     }
 
     fn print(&mut self, progress: &Progress<'_>) {
-        let Progress::Ran { kind, run } = progress else {
-            return self.console.print("starting each version without work\n");
+        let (kind, run) = match progress {
+            Progress::Resumed(count) => {
+                let kinds = plural(*count, "kind");
+                return self.console.print(&format!(
+                    "resumed: {kinds} of message (not run again, even if the system has changed)\n"
+                ));
+            }
+            Progress::Idle => return self.console.print("starting each version without work\n"),
+            Progress::Ran { kind, run } => (kind, run),
         };
         self.done += 1;
         if self.printed.elapsed() >= PROGRESS_INTERVAL {
@@ -259,13 +310,14 @@ pub(super) fn analyze(
         .is_available()
         .then(|| Manifest::load(&manifest.path()));
     let current = current.transpose().map_err(CommandError::invalid)?;
-    let (recording, jobs) = read(path, current.as_ref())?;
+    let journal = driver::read_journal(path).map_err(CommandError::invalid)?;
+    let jobs = judge(&journal, current.as_ref())?;
     let system = SystemArguments {
         manifest: manifest.clone(),
         ..SystemArguments::default()
     };
     let conclusion = Conclusion {
-        recording: &recording,
+        journal: &journal,
         jobs: &jobs,
         system: &system,
         gate,
@@ -276,23 +328,20 @@ pub(super) fn analyze(
     conclusion.write(files, None, console)
 }
 
-/// Reads and judges a recording. A `current` manifest of the same system replaces its `explore` section.
-fn read(path: &Path, current: Option<&Manifest>) -> Result<(Recording, Vec<Judged>), CommandError> {
-    let recording = driver::read_recording(path).map_err(CommandError::invalid)?;
-    let [old, new] = recording
-        .manifests
-        .each_ref()
-        .map(|saved| saved.restore().map_err(CommandError::invalid));
-    let [old, mut new] = [old?, new?];
+fn recorded_manifests(journal: &Journal) -> Result<[Manifest; 2], CommandError> {
+    let saved = journal.newest.manifests.each_ref();
+    let [old, new] = saved.map(|saved| saved.restore().map_err(CommandError::invalid));
+    Ok([old?, new?])
+}
+
+/// A `current` manifest of the same system replaces the recorded `explore` section.
+fn judge(journal: &Journal, current: Option<&Manifest>) -> Result<Vec<Judged>, CommandError> {
+    let [old, mut new] = recorded_manifests(journal)?;
     if let Some(current) = current.filter(|current| current.name == new.name) {
         new.explore = current.explore.clone();
     }
-    let subjects = recording.subjects.iter();
-    let jobs: Result<_, _> = subjects
-        .map(|subject| judge([&old, &new], &recording, subject))
-        .collect();
-    let jobs = jobs.map_err(|error| to_command_error(&error.into()))?;
-    Ok((recording, jobs))
+    let jobs = journal.judge([&old, &new]);
+    jobs.map_err(|error| to_command_error(&error.into()))
 }
 
 /// Combines the results of all shards, prints them, and writes the reports of a new run.
@@ -314,46 +363,35 @@ pub(super) fn merge(
         ..system.new_run(shards.system(), 1)
     };
     let _directory = create_run_directory(&info)?;
-    let mut merged: Option<Recording> = None;
-    let mut jobs = Vec::new();
-    // A shard that has ended early has no recording, which `problems` says.
-    for directory in shards
-        .directories()
-        .into_iter()
-        .filter(|run| run.join(FILE).exists())
-    {
-        let (mut recording, mut own) = read(&directory.join(FILE), None)?;
-        for outcome in own.iter_mut().flat_map(|job| &mut job.outcomes) {
-            let copied = copy_files(outcome.history.as_deref(), directory, &info.directory);
-            outcome.history = copied.map_err(CommandError::harness_error)?;
+    let mut runs = Vec::new();
+    for directory in shards.directories() {
+        if let Some(mut journal) = read_run(directory)? {
+            // `problems` has the error of a kind that cannot be judged.
+            journal.retain(recorded_manifests(&journal)?.each_ref(), |_| true);
+            runs.push((directory, journal));
         }
-        jobs.append(&mut own);
-        recording.request.shard = None;
-        if let Some(mut earlier) = merged {
-            recording.migrates |= earlier.migrates;
-            recording.subjects.append(&mut earlier.subjects);
-        }
-        merged = Some(recording);
     }
-    let Some(recording) = merged else {
+    let merged = driver::merge(runs, &info.directory).map_err(CommandError::harness_error)?;
+    let Some(mut journal) = merged else {
         return Ok(Exit::Inconclusive);
     };
-    let runs = recording.subjects.iter().flat_map(|subject| &subject.runs);
+    let jobs = judge(&journal, None)?;
+    let duration = journal.observations_mut().map(|one| one.duration).sum();
     let conclusion = Conclusion {
-        recording: &recording,
+        journal: &journal,
         jobs: &jobs,
         system,
         gate,
         info: &info,
         evidence: problems,
-        duration: runs.map(|(_, observation)| observation.duration).sum(),
+        duration,
     };
     conclusion.write(files, Some(options), console)
 }
 
 /// A finished rollout, or the merged shards of one.
 struct Conclusion<'a> {
-    recording: &'a Recording,
+    journal: &'a Journal,
     jobs: &'a [Judged],
     system: &'a SystemArguments,
     gate: &'a GateArguments,
@@ -373,10 +411,10 @@ impl Conclusion<'_> {
     ) -> Result<Exit, CommandError> {
         let arguments = [self.gate.deny.to_args(), self.system.to_args()].concat();
         let report = Report {
-            request: &self.recording.request,
+            request: &self.journal.newest.request,
             jobs: self.jobs,
-            unbuilt: &self.recording.unbuilt,
-            migrates: self.recording.migrates,
+            unbuilt: &self.journal.newest.unbuilt,
+            migrates: self.journal.migrates(),
             is_partial: !self.evidence.is_empty(),
             gate: Gate {
                 accepted: None,
@@ -400,12 +438,8 @@ impl Conclusion<'_> {
             .into_results(self.info, &path, self.evidence, self.duration);
         let result = &results.result;
         let mut text = checked.text();
-        let runs = self
-            .recording
-            .subjects
-            .iter()
-            .map(|subject| subject.runs.len())
-            .sum::<usize>();
+        let subjects = self.journal.batches().flat_map(|batch| &batch.subjects);
+        let runs: usize = subjects.map(|subject| subject.runs.len()).sum();
         if options.is_some() {
             let _ = writeln!(
                 text,

@@ -16,6 +16,7 @@ use rehearsal_mutate::AcceptedMutants;
 use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile, parse, read_accepted};
 use rehearsal_verdict::gate::AcceptedFindings;
+use rehearsal_verdict::rollout::Journal;
 use serde_json::Value;
 
 use crate::sandbox::{CommandOutput, Sandbox};
@@ -155,7 +156,11 @@ fn a_file_from_a_newer_release_is_refused_and_left_alone() {
 fn the_recording_of_a_rollout_gains_its_version() {
     let file = fs::File::open(original("runs/rollout/rollout.json.gz")).unwrap();
     let stored = io::read_to_string(GzDecoder::new(file)).unwrap();
-    let recording = rehearsal_verdict::rollout::Recording::from_json(&stored).unwrap();
-    let written: Value = serde_json::from_str(&recording.to_json()).unwrap();
-    assert_eq!(written["version"], 1);
+    let (header, records, _) = Journal::parse(&stored).unwrap().write();
+    assert_eq!(
+        serde_json::from_str::<Value>(&header).unwrap()["version"],
+        2
+    );
+    let read = Journal::parse(&(header + &records)).unwrap();
+    assert!(!read.newest.subjects[0].runs.is_empty());
 }

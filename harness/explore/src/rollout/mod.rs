@@ -5,7 +5,8 @@
 mod separation;
 mod steps;
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use rehearsal_engine::rehearsal::{Environment, RehearsalError};
 use rehearsal_manifest::sample::Producer;
 use rehearsal_manifest::{Manifest, Version};
 use rehearsal_run::accepted::FileError;
+use rehearsal_run::shards::copy_files;
 use rehearsal_run::{Exit, Interrupt, Scheduler, Slot};
 use rehearsal_verdict::model::health::workers;
 use rehearsal_verdict::model::kinds::{job_of, kinds};
@@ -23,7 +25,9 @@ use rehearsal_verdict::model::point::Load;
 use rehearsal_verdict::model::reuse::Kind;
 use rehearsal_verdict::model::routine::Routine;
 use rehearsal_verdict::recording::control::{FirstControls, Variant};
-use rehearsal_verdict::rollout::{self, FILE, Form, Judged, Recording, Subject, judge};
+use rehearsal_verdict::rollout::{
+    self, FILE, Form, Journal, Judged, Recording, Subject, Writer, judge,
+};
 use rehearsal_verdict::{FaultKind, JudgeError, Request};
 
 use crate::error::ExploreError;
@@ -33,7 +37,7 @@ use crate::observe::recorder::{new_context, run_jobs};
 use crate::recheck;
 use crate::system::deployment::Context;
 use crate::system::file_logs::FileLogs;
-use crate::system::timings::Part;
+use crate::system::timings::{Part, Timings};
 
 /// A reason why a rollout has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -100,6 +104,8 @@ impl RolloutError {
 /// A progress event.
 #[derive(Debug)]
 pub enum Progress<'a> {
+    /// This many kinds of message have all their runs in the rollout that is resumed.
+    Resumed(usize),
     /// Both versions are about to run without work.
     Idle,
     Ran {
@@ -117,6 +123,15 @@ pub struct Setup<'a> {
     pub has_old_manifest: bool,
     /// See [`Recording::unbuilt`].
     pub unbuilt: Vec<String>,
+    /// The directory and the journal of a rollout to continue.
+    pub resumed: Option<(&'a Path, Journal)>,
+}
+
+/// The results of a rollout.
+pub struct Rollout {
+    pub journal: Journal,
+    pub jobs: Vec<Judged>,
+    pub timings: Timings,
 }
 
 /// What one version does without work.
@@ -143,24 +158,37 @@ pub fn selected_kinds(manifest: &Manifest, request: &rollout::Request) -> Vec<St
     names.filter(is_selected).cloned().collect()
 }
 
-/// Makes all runs, and saves the recording. Returns it with the results of its subjects.
+/// Makes the runs that the journal lacks, and judges it.
 ///
 /// # Errors
 /// See [`RolloutError`].
 pub fn run(
     environment: &Arc<Environment>,
-    setup: Setup<'_>,
+    mut setup: Setup<'_>,
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
-) -> Result<(Recording, Vec<Judged>), RolloutError> {
+) -> Result<Rollout, RolloutError> {
     let manifest = environment.manifest();
     let manifests = Version::BOTH.map(|version| manifest.of(version));
-    let mut recording = Recording {
+    let directory = &setup.exploration.directory;
+    let mut earlier = Vec::new();
+    if let Some((from, mut journal)) = setup.resumed.take() {
+        journal.retain_finished(manifests);
+        copy_histories(&mut journal, from, directory).map_err(ExploreError::from)?;
+        earlier = journal.into_batches();
+        earlier.retain(|batch| !batch.subjects.is_empty());
+    }
+    let finished = earlier.iter().flat_map(|batch| &batch.subjects);
+    let finished: BTreeSet<_> = finished.map(|subject| subject.kind.clone()).collect();
+    if !finished.is_empty() {
+        on_progress(Progress::Resumed(finished.len()));
+    }
+    let mut newest = Recording {
         manifests: manifests.map(|manifest| manifest.saved().clone()),
         request: setup.request.clone(),
         idle: None,
         migrates: false,
-        subjects: subjects(environment, &setup, interrupt)?,
+        subjects: subjects(environment, &setup, &finished, interrupt)?,
         unbuilt: setup.unbuilt,
     };
     let request = Request {
@@ -170,84 +198,157 @@ pub fn run(
     };
     let (context, _) = new_context(environment, &request);
     let mut idle = None;
-    if recording
-        .subjects
-        .iter()
-        .any(|subject| !subject.is_unchanged)
-    {
+    if newest.subjects.iter().any(|subject| !subject.is_unchanged) {
         on_progress(Progress::Idle);
-        recording.migrates = changes_anything(&context, interrupt)?;
+        newest.migrates = changes_anything(&context, interrupt)?;
         let [old, new] = observe_idle(&context, interrupt)?;
         idle = Some([old.1, new.1]);
-        recording.idle = Some([old.0, new.0]);
+        newest.idle = Some([old.0, new.0]);
     }
-    let mut count = 0;
-    let judged = loop {
-        let subjects = recording.subjects.iter();
-        let judged = subjects.map(|subject| judge(manifests, &recording, subject));
-        let judged = judged.collect::<Result<Vec<_>, _>>()?;
-        let missing = judged.iter().enumerate();
-        let missing = missing
-            .flat_map(|(index, job)| job.missing.iter().map(move |run| (index, run.clone())));
-        let missing: Vec<_> = missing.collect();
-        let Some(idle) = idle
-            .as_ref()
-            .filter(|_| !missing.is_empty() && !interrupt.is_raised())
-        else {
-            break judged;
-        };
-        let jobs = missing.iter().map(|(index, run)| {
-            count += 1;
+    let mut journal = Journal { earlier, newest };
+    let mut file = create(&journal, directory).map_err(ExploreError::from)?;
+    let ran = idle.map_or(Ok(()), |idle| {
+        run_missing(
+            &context,
+            &idle,
+            &mut journal,
+            &mut file,
+            interrupt,
+            on_progress,
+        )
+    });
+    let masked = file.0.mask_again();
+    ran?;
+    masked.map_err(ExploreError::from)?;
+    Ok(Rollout {
+        jobs: journal.judge(manifests)?,
+        journal,
+        timings: context.timings,
+    })
+}
+
+/// Makes the runs that the verdict asks for, and appends each when it ends.
+///
+/// The earlier subjects go first, because a run that is cut short keeps only the finished ones.
+fn run_missing(
+    context: &Context,
+    idle: &[Idle; 2],
+    journal: &mut Journal,
+    (file, writer): &mut (JournalFile, Writer),
+    interrupt: &Interrupt,
+    on_progress: &mut dyn FnMut(Progress<'_>),
+) -> Result<(), RolloutError> {
+    let manifests = Version::BOTH.map(|version| context.environment.manifest().of(version));
+    // The directories of the earlier batches are in the same run.
+    let earlier = journal.observations_mut().filter_map(|one| {
+        let name = one.history.as_ref()?.parent()?.file_name()?.to_str()?;
+        name.split('-').next()?.parse::<usize>().ok()
+    });
+    let first_number = earlier.max().unwrap_or_default() + 1;
+    let recording = &mut journal.newest;
+    // Each run with the index of its subject. Its own index is its ID.
+    let mut asked = Vec::new();
+    let mut unfinished = vec![0; recording.subjects.len()];
+    let waiting = RefCell::new(BTreeMap::new());
+    let ask = |index: usize, recording: &Recording, asked: &mut Vec<_>| {
+        let subject: &Subject = &recording.subjects[index];
+        let missing = judge(manifests, recording, subject)?.missing;
+        for run in &missing {
             let job = steps::Job {
                 context: context.clone(),
                 idle: idle.clone(),
-                number: count,
-                kind: recording.subjects[*index].kind.clone(),
+                number: first_number + asked.len(),
+                kind: subject.kind.clone(),
                 run: run.clone(),
                 migrates: recording.migrates,
                 overlap: recording.request.overlap,
             };
-            move |slot: &Slot| slot.block_on(job.run())
-        });
-        let jobs: Vec<_> = jobs.enumerate().collect();
-        for (position, result) in
-            Scheduler::new(request.jobs, 0).run(jobs, || interrupt.is_raised())
-        {
-            let observation = result.flatten().map_err(thread_error)?;
-            let (index, run) = &missing[position];
-            let subject = &mut recording.subjects[*index];
-            on_progress(Progress::Ran {
-                kind: &subject.kind,
-                run,
-            });
-            subject.runs.push((run.clone(), observation));
+            waiting.borrow_mut().insert((index, asked.len()), job);
+            asked.push((index, run.clone()));
         }
+        Ok::<_, RolloutError>(missing.len())
     };
-    let saved = JournalFile::create(
-        request.directory.join(FILE),
-        recording.to_json(),
-        String::new(),
-    );
-    saved.map_err(ExploreError::from)?;
-    Ok((recording, judged))
+    for (index, count) in unfinished.iter_mut().enumerate() {
+        *count = ask(index, recording, &mut asked)?;
+    }
+    let jobs = std::iter::from_fn(|| {
+        let ((_, id), job) = waiting.borrow_mut().pop_first()?;
+        Some((id, move |slot: &Slot| slot.block_on(job.run())))
+    });
+    let scheduler = Scheduler::new(context.request.jobs, 0);
+    for (id, result) in scheduler.run(jobs, || interrupt.is_raised()) {
+        let observation = result.flatten().map_err(thread_error)?;
+        // A full disk may have caused this result.
+        let disks = context.environment.check_disks();
+        disks.map_err(|error| ExploreError::Rehearsal(error.into()))?;
+        let (index, run) = asked[id].clone();
+        let ran = (run, observation);
+        file.mask_again_if_due().map_err(ExploreError::from)?;
+        let appended = file.append(writer.add_run(index, &ran));
+        appended.map_err(ExploreError::from)?;
+        let subject = &mut recording.subjects[index];
+        on_progress(Progress::Ran {
+            kind: &subject.kind,
+            run: &ran.0,
+        });
+        subject.runs.push(ran);
+        unfinished[index] -= 1;
+        if unfinished[index] == 0 {
+            unfinished[index] = ask(index, recording, &mut asked)?;
+        }
+    }
+    Ok(())
 }
 
-/// Reads the recording in the file at `path`.
+fn create(journal: &Journal, directory: &Path) -> Result<(JournalFile, Writer), FileError> {
+    let (header, records, writer) = journal.write();
+    let file = JournalFile::create(directory.join(FILE), header, records)?;
+    Ok((file, writer))
+}
+
+fn copy_histories(journal: &mut Journal, from: &Path, to: &Path) -> Result<(), FileError> {
+    for observation in journal.observations_mut() {
+        observation.history = copy_files(observation.history.as_deref(), from, to)?;
+    }
+    Ok(())
+}
+
+/// Reads the journal in the file at `path`.
 ///
 /// # Errors
-/// If the file cannot be read, or is not the recording of a rollout.
-pub fn read_recording(path: &Path) -> Result<Recording, FileError> {
-    journal_file::read(path, Recording::from_json)
+/// If the file cannot be read, or is not the journal of a rollout.
+pub fn read_journal(path: &Path) -> Result<Journal, FileError> {
+    journal_file::read(path, Journal::parse)
+}
+
+/// Combines the journals and the histories of these `runs` in the new run `directory`. Returns `None` if there
+/// are none.
+///
+/// # Errors
+/// If a file cannot be copied or written.
+pub fn merge(
+    mut runs: Vec<(&Path, Journal)>,
+    directory: &Path,
+) -> Result<Option<Journal>, FileError> {
+    for (from, journal) in &mut runs {
+        copy_histories(journal, from, directory)?;
+    }
+    let merged = Journal::merge(runs.into_iter().map(|(_, journal)| journal));
+    if let Some(journal) = &merged {
+        create(journal, directory)?;
+    }
+    Ok(merged)
 }
 
 fn thread_error(error: std::io::Error) -> ExploreError {
     RehearsalError::Thread(error).into()
 }
 
-/// Returns the kinds of message of this shard, without any mixed run.
+/// Returns the kinds of message of this shard that are not `finished`, without any mixed run.
 fn subjects(
     environment: &Arc<Environment>,
     setup: &Setup<'_>,
+    finished: &BTreeSet<String>,
     interrupt: &Interrupt,
 ) -> Result<Vec<Subject>, ExploreError> {
     let manifest = environment.manifest();
@@ -263,7 +364,8 @@ fn subjects(
     let own = selected.into_iter().enumerate();
     let own =
         own.filter(|(index, _)| shard.is_none_or(|shard| index % shard.of + 1 == shard.number));
-    let own: Vec<String> = own.map(|(_, kind)| kind).collect();
+    let own = own.map(|(_, kind)| kind);
+    let own: Vec<String> = own.filter(|kind| !finished.contains(kind)).collect();
     let unchanged = find_unchanged(environment, setup.exploration, &own, interrupt)?;
     let subjects = own.into_iter().map(|kind| {
         let submit = manifest.messages.submit_of(Some(&kind));
@@ -364,7 +466,9 @@ fn observe_idle(
             directory: context.request.directory.join(version.to_string()),
             ..(*context.request).clone()
         };
+        let timings = context.timings.clone();
         let (mut context, routine) = new_context(&context.environment, &request);
+        context.timings = timings;
         context.version = version;
         context.file_logs = (version == Version::Old).then(|| logs.clone());
         move |slot: &Slot| {

@@ -11,10 +11,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use rehearsal_core::evidence::{FileAccess, interned, is_default};
-use rehearsal_core::format::{self, NewerFormat, Version};
+use rehearsal_core::evidence::{FileAccess, is_default};
+use rehearsal_core::format::{NewerFormat, Version};
 use rehearsal_manifest::{Manifest, SavedManifest};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use self::control::{FirstControls, FurtherControls};
@@ -167,10 +166,4 @@ impl Recording {
         let runs = attempts.flat_map(|attempt| &attempt.run);
         runs.map(|run| run.history.as_path())
     }
-}
-
-/// Reads a recording whose format has at most this `version`.
-pub(crate) fn parse<T: DeserializeOwned>(json: &str, version: u32) -> Result<T, FormatError> {
-    format::check_json(json, version)?;
-    Ok(interned::scope(|| serde_json::from_str(json))?)
 }

@@ -1,10 +1,10 @@
-//! The evidence of one rollout, which is all that its verdict depends on.
+//! The evidence of one batch of a rollout, which is all that its verdict depends on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rehearsal_core::evidence::{AnsweredCall, Moment, interned};
+use rehearsal_core::evidence::{AnsweredCall, Moment};
 use rehearsal_manifest::{SavedManifest, Version};
 use rehearsal_run::Shard;
 use serde::{Deserialize, Serialize};
@@ -13,12 +13,6 @@ use super::run::{Order, Run};
 use crate::compare::State;
 use crate::model::health::StackTrace;
 use crate::recording::control::FirstControls;
-use crate::recording::{FormatError, parse};
-
-/// The name of the file in a run's directory. It has the JSON of a [`Recording`], compressed with gzip.
-pub const FILE: &str = "rollout.json.gz";
-/// The version of the format. Increase it if an older release would read the file wrongly.
-const VERSION: u32 = 1;
 
 /// The options of a rollout.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,7 +34,7 @@ impl Request {
     pub const DEFAULT_OVERLAP: Duration = Duration::from_mins(10);
 }
 
-/// Everything that the runs of one rollout have shown.
+/// Everything that one run of the harness has seen.
 #[derive(Serialize, Deserialize)]
 pub struct Recording {
     /// The old manifest, and then the new one.
@@ -165,31 +159,5 @@ impl Observation {
     /// Returns the names of the jobs that workers have received or loaded.
     pub(super) fn jobs(&self) -> impl Iterator<Item = &String> {
         self.calls.iter().filter_map(|(_, call)| call.job.as_ref())
-    }
-}
-
-impl Recording {
-    /// Returns the JSON. Its secrets are not masked yet.
-    pub fn to_json(&self) -> String {
-        #[derive(Serialize)]
-        struct Versioned<'a> {
-            version: u32,
-            #[serde(flatten)]
-            recording: &'a Recording,
-        }
-        let file = Versioned {
-            version: VERSION,
-            recording: self,
-        };
-        interned::scope(|| serde_json::to_string(&file))
-            .expect("a recording is always serializable")
-    }
-
-    /// Reads the result of [`Self::to_json`].
-    ///
-    /// # Errors
-    /// If `json` is damaged, or is from a newer release.
-    pub fn from_json(json: &str) -> Result<Self, FormatError> {
-        parse(json, VERSION)
     }
 }

@@ -298,14 +298,22 @@ fn an_accepted_finding_does_not_cover_another_one() {
 #[test]
 fn a_recording_survives_its_file() {
     let rollout = action(false, &[(Script::NewMessage, discards(Old))]);
+    let answer = rollout.report().answer();
+    let mut journal = Journal {
+        earlier: Vec::new(),
+        newest: rollout.recording,
+    };
+    let runs = std::mem::take(&mut journal.newest.subjects[0].runs);
+    let (header, records, mut writer) = journal.write();
+    let appended: String = runs.iter().map(|ran| writer.add_run(0, ran)).collect();
+    let text = header + &records + &appended;
+    let cut = Journal::parse(text.trim_end()).unwrap();
+    assert_eq!(cut.newest.subjects[0].runs.len(), runs.len() - 1);
     let read = Rollout {
-        recording: Recording::from_json(&rollout.recording.to_json()).unwrap(),
+        recording: Journal::parse(&text).unwrap().newest,
         jobs: Vec::new(),
     };
-    assert_eq!(
-        read.play(&[]).unwrap().report().answer(),
-        rollout.report().answer()
-    );
+    assert_eq!(read.play(&[]).unwrap().report().answer(), answer);
 }
 
 #[test]

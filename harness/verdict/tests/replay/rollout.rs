@@ -5,19 +5,18 @@ use std::path::Path;
 
 use rehearsal_core::redact::printable;
 use rehearsal_report::RolledOut;
-use rehearsal_verdict::rollout::{Gate, Recording, Report, judge};
+use rehearsal_verdict::rollout::{Gate, Journal, Report};
 
 use super::{decompress, name_of};
 
 /// Judges the recording at `path`, and passes the results to `print`.
 pub(super) fn with_results<T>(path: &Path, print: impl FnOnce(RolledOut<'_>) -> T) -> T {
-    let recording = Recording::from_json(&decompress(path))
+    let journal = Journal::parse(&decompress(path))
         .unwrap_or_else(|error| panic!("{} is stale: {error}", path.display()));
+    let recording = &journal.newest;
     let manifests = recording.manifests.each_ref();
     let [old, new] = manifests.map(|saved| saved.restore().unwrap());
-    let subjects = recording.subjects.iter();
-    let jobs = subjects.map(|subject| judge([&old, &new], &recording, subject).unwrap());
-    let jobs: Vec<_> = jobs.collect();
+    let jobs = journal.judge([&old, &new]).unwrap();
     let missing = jobs.iter().flat_map(|job| &job.missing);
     let missing: Vec<String> = missing.map(ToString::to_string).collect();
     assert!(
@@ -30,7 +29,7 @@ pub(super) fn with_results<T>(path: &Path, print: impl FnOnce(RolledOut<'_>) -> 
         request: &recording.request,
         jobs: &jobs,
         unbuilt: &recording.unbuilt,
-        migrates: recording.migrates,
+        migrates: journal.migrates(),
         is_partial: false,
         gate: Gate::default(),
     };
