@@ -96,7 +96,7 @@ pub(super) fn explore(
     let earlier = arguments
         .resume
         .as_ref()
-        .map(|run| system.run_directory(run));
+        .map(|run| system.resumed_directory(run));
     let scope = match &earlier {
         Some(run) => arguments.scope.merge_with_saved(run)?,
         None => arguments.scope.clone(),

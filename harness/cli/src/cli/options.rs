@@ -35,6 +35,8 @@ pub(super) struct SystemArguments {
     #[arg(long, value_name = "DRIVER")]
     pub(super) driver: Option<DriverKind>,
     /// Run the `prepare` commands and all tests, without reading or writing cached results
+    ///
+    /// An exploration then also repeats the tests of a run that was cut short.
     #[arg(long)]
     pub(super) no_cache: bool,
 }
@@ -54,6 +56,12 @@ impl SystemArguments {
         } else {
             reports.join(run)
         }
+    }
+
+    /// Like [`Self::run_directory`], but follows a link, because `latest` is about to mean the new run.
+    pub(super) fn resumed_directory(&self, run: &Path) -> PathBuf {
+        let directory = self.run_directory(run);
+        directory.canonicalize().unwrap_or(directory)
     }
 
     /// Returns the `RunInfo` for a new run, with a new ID. Does not create the run's directory.

@@ -129,11 +129,10 @@ pub(super) fn rollout(
     let _checkout = old.guard;
     let suite = Arc::new(application.suite_from_manifest(old.united));
     let (request, selection) = arguments.to_request();
-    // `latest` is about to mean the new run.
     let earlier = arguments
         .resume
         .as_ref()
-        .map(|run| system.run_directory(run));
+        .map(|run| system.resumed_directory(run));
     let info = Arc::new(system.new_tested_run(&suite, 1, &selection));
     let _directory = create_run_directory(&info)?;
     let resumed = start(suite.manifest(), &request, &info, earlier.as_deref())?;
