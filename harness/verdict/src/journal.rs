@@ -90,8 +90,8 @@ impl Journal {
                 (Record::Batch(batch), _) => batches.push(batch),
                 (_, None) => return Err(no_batch().into()),
                 (Record::Control(id, result), Some(batch)) => batch.further.insert(id, result),
-                (Record::Test(test), Some(batch)) => batch.tests.push(test),
-                (Record::OutOfTime(test), Some(batch)) => _ = batch.set_out_of_time(&test),
+                (Record::Test(recorded), Some(batch)) => batch.tests.push(recorded),
+                (Record::OutOfTime(case), Some(batch)) => _ = batch.set_out_of_time(&case),
                 (
                     Record::End {
                         sources,

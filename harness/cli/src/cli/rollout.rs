@@ -191,14 +191,9 @@ pub(super) fn rollout(
     if arguments.timings {
         console.print(&timings.to_string());
     }
-    let interruption = interrupt.is_raised().then(|| {
-        let message = format!(
-            "interrupted; to go on, add `--resume {}`",
-            info.directory.display()
-        );
-        console.print(&format!("{message}\n"));
-        Evidence::new(Exit::Interrupted, message)
-    });
+    let interruption = interrupt
+        .is_raised()
+        .then(|| report_interrupt(&info, console));
     let conclusion = Conclusion {
         journal: &journal,
         jobs: &jobs,
@@ -213,6 +208,14 @@ pub(super) fn rollout(
         ShardFile::finish(&info.directory).map_err(CommandError::harness_error)?;
     }
     Ok(exit)
+}
+
+/// Says how to continue the run, and returns the same for the reports.
+fn report_interrupt(info: &RunInfo, console: &mut Console) -> Evidence {
+    let directory = info.directory.display();
+    let message = format!("interrupted; to go on, add `--resume {directory}`");
+    console.print(&format!("{message}\n"));
+    Evidence::new(Exit::Interrupted, message)
 }
 
 fn open_gate(
