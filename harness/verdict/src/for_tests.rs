@@ -137,6 +137,7 @@ fn kind_of(name: &str) -> CallKind {
 /// Returns the flow of a worker that makes these calls, which are separated by commas.
 pub(crate) fn flow(names: &str) -> Flow {
     let calls = names.split(", ").map(|name| FlowCall {
+        names_message: false,
         is_awaited: true,
         process: "worker".into(),
         call: normalized(name),
@@ -202,6 +203,7 @@ pub(crate) fn call(name: &str, millis: u64) -> AnsweredCall {
             normalized: Arc::new(normalized(name)),
             values: [0; 2],
             takes_permanent_lock: false,
+            names_message: false,
             began: at(millis),
         },
         answered: at(millis + 1),

@@ -24,6 +24,9 @@ pub struct SurveyedCall {
     /// Whether the call takes a lock that a crash of the caller does not release.
     #[serde(default, skip_serializing_if = "is_default")]
     pub takes_permanent_lock: bool,
+    /// Whether the call contains an ID of a message.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub names_message: bool,
     pub began: Moment,
 }
 

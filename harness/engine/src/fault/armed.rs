@@ -133,6 +133,15 @@ impl Faults {
         all.filter(|armed| armed.is_active() && !armed.fault.is_continuous())
     }
 
+    /// Returns whether an [`Effect::RefuseRecipient`] is active for a mail server.
+    pub(crate) fn refuses_recipients(&self, server: &DependencyName) -> bool {
+        self.all().any(|armed| {
+            armed.is_active()
+                && matches!(armed.fault.effect, Effect::RefuseRecipient(_))
+                && matches!(&armed.fault.scope.point, Point::Exact { call, .. } if call.dependency == *server)
+        })
+    }
+
     /// Returns all outages, in any phase.
     pub(crate) fn outages(&self) -> impl Iterator<Item = (&ArmedFault, &CallFilter)> {
         self.all()

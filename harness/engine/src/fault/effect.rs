@@ -21,6 +21,13 @@ pub enum Effect {
     /// Sends SIGKILL only to the child process that reaches the stage. The proxy holds the child's
     /// call until the child has exited, and then drops the call.
     KillChild,
+    /// Kills the child process that makes the call, or the whole process if no child does. Unlike the other
+    /// kills, it comes after any hold of the call.
+    KillCaller,
+    /// Refuses a mail at `RCPT TO` with this code, before the client sends its content.
+    RefuseRecipient(String),
+    /// Like [`Self::RejectEntry`], for the last entry of the batch.
+    RejectLastEntry(String),
     /// Blocks the process at the stage until the [`HoldCondition`] is met or a scenario step
     /// releases the process.
     Hold(Option<HoldCondition>),
@@ -88,6 +95,7 @@ impl Effect {
         match self {
             Self::Signal(_)
             | Self::KillChild
+            | Self::KillCaller
             | Self::Hold(_)
             | Self::HoldForJob(_)
             | Self::Pause(_)
@@ -101,6 +109,8 @@ impl Effect {
             | Self::Delay(_)
             | Self::Duplicate
             | Self::RejectEntry(_)
+            | Self::RejectLastEntry(_)
+            | Self::RefuseRecipient(_)
             | Self::Refuse
             | Self::Reset
             | Self::Hang
@@ -133,6 +143,8 @@ impl fmt::Display for Effect {
         match self {
             Self::Signal(signal) => write!(f, "{signal}"),
             Self::KillChild => write!(f, "SIGKILL of a child process"),
+            Self::KillCaller => write!(f, "SIGKILL of the caller"),
+            Self::RefuseRecipient(code) => write!(f, "recipient refused with {code}"),
             Self::Hold(None) => write!(f, "hold"),
             Self::Hold(Some(HoldCondition { message, stage, .. })) => {
                 write!(f, "hold until {message} has reached {stage}")
@@ -147,7 +159,9 @@ impl fmt::Display for Effect {
             Self::Delay(delay) => write!(f, "delay of {delay:?}"),
             Self::Pause(pause) => write!(f, "pause of {pause:?}"),
             Self::Duplicate => write!(f, "duplicate request"),
-            Self::RejectEntry(code) => write!(f, "batch entry rejected with {code}"),
+            Self::RejectEntry(code) | Self::RejectLastEntry(code) => {
+                write!(f, "batch entry rejected with {code}")
+            }
             Self::ReplaceReply(code) => write!(f, "applies requests but responds with {code}"),
             Self::Reply(reply) => write!(f, "{reply}"),
             Self::HoldReply => write!(f, "applies requests but does not respond"),

@@ -1,6 +1,6 @@
 //! Translates a fault's effect into an instruction for the proxy.
 
-use rehearsal_proxy::intercept::{Call, CloseMode, ReplyAction, RequestAction};
+use rehearsal_proxy::intercept::{Call, CloseMode, Reply, ReplyAction, RequestAction};
 
 use super::Effect;
 
@@ -52,7 +52,13 @@ pub(crate) fn for_request(effect: &Effect, call: &Call) -> Result<Injection, Str
             RequestAction::Disconnect(CloseMode::Reset),
             "reset the connection",
         ),
-        Effect::ErrorReply(code) | Effect::ReplaceReply(code) => reject(code)?,
+        Effect::ErrorReply(code) | Effect::ReplaceReply(code) | Effect::RefuseRecipient(code) => {
+            reject(code)?
+        }
+        Effect::Reply(scripted) if let Some(reply) = scripted.build(None) => Injection::confirmed(
+            RequestAction::Respond(Reply::new(reply)),
+            scripted.to_string(),
+        ),
         Effect::ReadOnly => reject(READ_ONLY)?,
         Effect::Duplicate => {
             request.check_repeatable()?;

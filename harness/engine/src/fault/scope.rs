@@ -37,7 +37,7 @@ pub enum Point {
         side: Side,
         pattern: CallPattern,
     },
-    /// One side of a normalized call, whichever message the call belongs to.
+    /// One side of a normalized call. A fault for certain messages skips a call that shows none.
     Exact {
         role: RoleName,
         call: NormalizedCall,

@@ -159,7 +159,7 @@ impl Dependencies {
             .filter_map(|provided| provided.lease.queues())
     }
 
-    fn try_queues(&self, dependency: &DependencyName) -> Option<&dyn Queues> {
+    pub(super) fn try_queues(&self, dependency: &DependencyName) -> Option<&dyn Queues> {
         self.provided.get(dependency)?.lease.queues()
     }
 

@@ -12,7 +12,7 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::{Record, Store, StoreKind, digest};
 use rehearsal_manifest::{Manifest, Provide, lookup};
 use rehearsal_proxy::dependency::stub::HandledRequest;
-use rehearsal_proxy::http::HttpRequest;
+use rehearsal_proxy::http::{HeaderList, HttpRequest};
 use serde_json::{Value, json};
 
 /// A longer body is replaced with its digest.
@@ -22,6 +22,8 @@ const MAX_BODY_LEN: usize = 1 << 20;
 struct Service {
     /// The requests, each with the resource that it replaced or deleted.
     requests: Vec<(Option<String>, Record)>,
+    /// Each write that was not recognized as a repeat, with its headers.
+    writes: Vec<(Record, HeaderList)>,
     /// The keys that the system has written to the stub's store.
     stored: BTreeSet<String>,
 }
@@ -55,7 +57,12 @@ impl ExternalRequests {
     /// error status from the manifest is kept too, but only once.
     pub(super) fn record(&self, service: &DependencyName, handled: &HandledRequest) {
         let mut services = self.services();
-        let Some(Service { requests, stored }) = services.get_mut(service) else {
+        let Some(Service {
+            requests,
+            writes,
+            stored,
+        }) = services.get_mut(service)
+        else {
             return;
         };
         let request = &handled.request;
@@ -82,6 +89,9 @@ impl ExternalRequests {
             }
             return;
         }
+        if handled.is_write {
+            writes.push((record.clone(), request.headers.clone()));
+        }
         let query = request.query.as_deref().unwrap_or_default();
         let idempotent_url =
             matches!(method, "PUT" | "DELETE").then(|| format!("{}?{query}", request.path));
@@ -98,6 +108,28 @@ impl ExternalRequests {
             _ => {}
         }
         requests.push((resource, record));
+    }
+
+    /// Returns the two values of the header `name`, if `service` got the same write with each.
+    pub(super) fn changed_header(
+        &self,
+        service: &DependencyName,
+        name: &str,
+    ) -> Option<[String; 2]> {
+        let services = self.services();
+        let writes = services.get(service)?.writes.iter();
+        let mut keyed = writes.filter_map(|(record, headers)| {
+            let (_, value) = headers.iter().find(|(own, _)| own == name)?;
+            Some((record, value))
+        });
+        while let Some((record, first)) = keyed.next() {
+            let mut later = keyed.clone();
+            if let Some((_, second)) = later.find(|(other, key)| *other == record && *key != first)
+            {
+                return Some([first.clone(), second.clone()]);
+            }
+        }
+        None
     }
 
     pub(super) fn stores(&self) -> Vec<Store> {

@@ -1352,6 +1352,15 @@ impl Rehearsal {
         Ok(Ok(snapshot))
     }
 
+    /// Returns the two idempotency keys with which a service has got the same write, if there is such a write.
+    pub fn changed_keys(&self) -> Option<[String; 2]> {
+        let requests = &self.dependencies.requests;
+        self.manifest.dependencies.keys().find_map(|service| {
+            let mut names = self.key_headers(service).into_iter();
+            names.find_map(|name| requests.changed_header(service, &name))
+        })
+    }
+
     /// Returns the names of the headers that carry an idempotency key to `service`, in lower case.
     pub fn key_headers(&self, service: &DependencyName) -> Vec<String> {
         let routes = self.manifest.dependencies[service].routes().iter();

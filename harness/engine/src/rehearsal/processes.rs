@@ -24,7 +24,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::ids::{Caller, FaultId, Incarnation, RoleName};
+use rehearsal_core::ids::{Caller, FaultId, Incarnation, MessageName, RoleName};
 use rehearsal_manifest::Address;
 use rehearsal_manifest::Process;
 use rehearsal_manifest::Ready;
@@ -73,6 +73,8 @@ struct ProcessesInner {
     /// Whether processes are killed between two tests. Their messages must not go to the other processes.
     is_between_tests: AtomicBool,
     are_restarts_suspended: AtomicBool,
+    /// If set, the deliveries of dead processes that are left to the system's own recovery.
+    kept_leases: Mutex<Option<Vec<Delivery>>>,
     /// The instances that start at the first connection to their role.
     on_demand: Mutex<BTreeSet<(RoleName, u32)>>,
     /// The roles that have started in that way.
@@ -123,6 +125,7 @@ impl Processes {
             real_time,
             is_between_tests: AtomicBool::new(false),
             are_restarts_suspended: AtomicBool::new(false),
+            kept_leases: Mutex::default(),
             on_demand: Mutex::default(),
             demanded: Mutex::default(),
             has_steps: !plan.is_surveyed(),
@@ -550,6 +553,20 @@ impl Processes {
         self.0
             .are_restarts_suspended
             .store(is_suspended, Ordering::Relaxed);
+    }
+
+    /// See [`QueueAdmin::keep_leases`](super::QueueAdmin::keep_leases).
+    pub(super) fn keep_leases(&self) {
+        locked(&self.0.kept_leases).get_or_insert_default();
+    }
+
+    /// See [`QueueAdmin::end_kept_lease`](super::QueueAdmin::end_kept_lease).
+    pub(super) async fn end_kept_lease(&self, message: &MessageName) -> bool {
+        let mut kept = locked(&self.0.kept_leases).take().unwrap_or_default();
+        kept.retain(|delivery| delivery.message.as_ref().is_none_or(|own| own == message));
+        let latest = Vec::from_iter(kept.pop());
+        let are_orphans = true;
+        self.force_visible(latest, are_orphans).await > 0
     }
 
     /// Returns the error that made a supervisor stop restarting its instance, if there is one.
@@ -1139,6 +1156,9 @@ impl Processes {
     /// Ends the visibility timeouts of deliveries that no process owns. With `--real-time`, does
     /// nothing, so that the timeouts expire normally.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
+        if let Some(kept) = &mut *locked(&self.0.kept_leases) {
+            return kept.extend(orphans);
+        }
         if !self.0.real_time && !self.0.is_between_tests.load(Ordering::Relaxed) {
             let are_orphans = true;
             self.force_visible(orphans, are_orphans).await;

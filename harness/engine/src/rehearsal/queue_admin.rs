@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{DependencyName, MessageName};
@@ -96,6 +97,27 @@ impl QueueAdmin {
     pub async fn visible_count(&self, queue: &str) -> Result<i64, RehearsalError> {
         let dependency = self.dependency_of(queue);
         Ok(self.dependencies.counts(&dependency, queue).await?.visible)
+    }
+
+    /// Stops ending the leases of dead processes, so that the system has to take their messages back itself.
+    pub fn keep_leases(&self) {
+        self.processes.keep_leases();
+    }
+
+    /// Undoes [`Self::keep_leases`], and ends the latest kept lease of `message`. Returns whether that has made
+    /// the message visible.
+    pub async fn end_kept_lease(&self, message: &MessageName) -> bool {
+        self.processes.end_kept_lease(message).await
+    }
+
+    /// Returns how long a delivery stays invisible by default, if the server decides that. `queue` is the name
+    /// on the server.
+    pub fn visibility_timeout(&self, dependency: &DependencyName, queue: &str) -> Option<Duration> {
+        let seconds = self
+            .dependencies
+            .try_queues(dependency)?
+            .visibility_timeout(queue)?;
+        Some(Duration::from_secs(seconds))
     }
 
     /// Waits for the first delivery of a message, then sends a duplicate of it to a queue.

@@ -87,6 +87,32 @@ impl Injector for Terminate {
     }
 }
 
+pub(super) struct Shutdown;
+
+#[async_trait(?Send)]
+impl Injector for Shutdown {
+    fn effect(&self, part: &TestCase, protocol: &dyn Protocol) -> Option<Effect> {
+        Terminate.effect(part, protocol)
+    }
+
+    async fn run(
+        &self,
+        phase: &FaultPhase<'_>,
+        test: &TestCase,
+    ) -> Result<Injected, RehearsalError> {
+        phase.with_backlog(test, || (phase.arm(test), None)).await
+    }
+
+    async fn complete(
+        &self,
+        phase: &FaultPhase<'_>,
+        triggered: &Triggered<'_>,
+        injected: &mut Injected,
+    ) -> Completed {
+        Terminate.complete(phase, triggered, injected).await
+    }
+}
+
 pub(super) struct KillChild;
 
 #[async_trait(?Send)]

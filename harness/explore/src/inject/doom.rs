@@ -14,7 +14,7 @@ use rehearsal_verdict::timing::finish::CRASH_LOOP;
 use rehearsal_verdict::timing::horizon::horizon;
 use serde_json::Value;
 
-use super::{Completed, FaultPhase, Injector, Triggered, engine_fault};
+use super::{Completed, FaultPhase, Injector, Triggered, engine_fault, poison};
 use crate::system::deployment::{Deployment, message};
 
 pub(super) struct PermanentError;
@@ -54,6 +54,92 @@ impl Injector for PermanentError {
     }
 }
 
+pub(super) struct RefusedRecipient;
+
+#[async_trait(?Send)]
+impl Injector for RefusedRecipient {
+    fn effect(&self, _part: &TestCase, protocol: &dyn Protocol) -> Option<Effect> {
+        Some(Effect::RefuseRecipient(
+            protocol.permanent_error()?.to_owned(),
+        ))
+    }
+
+    async fn run(
+        &self,
+        phase: &FaultPhase<'_>,
+        test: &TestCase,
+    ) -> Result<Injected, RehearsalError> {
+        PermanentError.run(phase, test).await
+    }
+
+    async fn complete(
+        &self,
+        phase: &FaultPhase<'_>,
+        triggered: &Triggered<'_>,
+        injected: &mut Injected,
+    ) -> Completed {
+        PermanentError.complete(phase, triggered, injected).await
+    }
+}
+
+pub(super) struct RefusedAmongGood;
+
+#[async_trait(?Send)]
+impl Injector for RefusedAmongGood {
+    fn effect(&self, part: &TestCase, protocol: &dyn Protocol) -> Option<Effect> {
+        PermanentError.effect(part, protocol)
+    }
+
+    async fn run(
+        &self,
+        phase: &FaultPhase<'_>,
+        test: &TestCase,
+    ) -> Result<Injected, RehearsalError> {
+        let arm = || (phase.arm(test), hold_first_error(phase.deployment, test));
+        phase.with_backlog(test, arm).await
+    }
+
+    async fn complete(
+        &self,
+        phase: &FaultPhase<'_>,
+        triggered: &Triggered<'_>,
+        injected: &mut Injected,
+    ) -> Completed {
+        PermanentError.complete(phase, triggered, injected).await
+    }
+}
+
+pub(super) struct Poison;
+
+#[async_trait(?Send)]
+impl Injector for Poison {
+    fn effect(&self, _part: &TestCase, _protocol: &dyn Protocol) -> Option<Effect> {
+        Some(Effect::KillCaller)
+    }
+
+    async fn run(
+        &self,
+        phase: &FaultPhase<'_>,
+        test: &TestCase,
+    ) -> Result<Injected, RehearsalError> {
+        let arm = || (phase.arm(test), hold(phase.deployment, test, Times::Every));
+        phase.with_backlog(test, arm).await
+    }
+
+    async fn complete(
+        &self,
+        phase: &FaultPhase<'_>,
+        triggered: &Triggered<'_>,
+        injected: &mut Injected,
+    ) -> Completed {
+        let result = poison::follow_loop(phase, triggered, injected).await;
+        if let Some(hold) = triggered.other_hold {
+            phase.deployment.rehearsal().disarm(hold);
+        }
+        result.map(|()| None)
+    }
+}
+
 pub(super) struct BadMessage;
 
 #[async_trait(?Send)]
@@ -81,12 +167,17 @@ impl Injector for BadMessage {
 /// Arms a fault that delays the first permanent error of `test`, so that the state can be read
 /// before the job reacts.
 fn hold_first_error(deployment: &Deployment, test: &TestCase) -> Option<FaultId> {
-    let error = engine_fault(test, deployment.manifest(), &deployment.routine(), None)?;
+    hold(deployment, test, Times::Nth(test.site.crash_point()?.nth))
+}
+
+/// Arms a fault that holds the call of `test` these `times`.
+fn hold(deployment: &Deployment, test: &TestCase, times: Times) -> Option<FaultId> {
+    let fault = engine_fault(test, deployment.manifest(), &deployment.routine(), None)?;
     let mut hold = Fault {
         effect: Effect::Hold(None),
-        ..error
+        ..fault
     };
-    hold.scope.times = Times::Nth(test.site.crash_point()?.nth);
+    hold.scope.times = times;
     Some(deployment.rehearsal().arm(hold))
 }
 

@@ -14,7 +14,7 @@ use rehearsal_verdict::recording::test::Injected;
 use rehearsal_verdict::timing::horizon::DOWNTIME;
 
 use super::{Completed, FaultPhase, Injector, Triggered};
-use crate::system::clock::now;
+use crate::system::clock::{now, wait_until};
 
 /// A short wait cannot be interrupted, so a downtime consists of many.
 const DOWNTIME_SLICE: Duration = Duration::from_secs(2);
@@ -33,9 +33,9 @@ impl Injector for Outage {
         test: &TestCase,
     ) -> Result<Injected, RehearsalError> {
         if test.site.crash_point().is_some() {
-            return phase.carry_out(test, phase.arm(test), None).await;
+            return phase.with_backlog(test, || (phase.arm(test), None)).await;
         }
-        let shortfall = outage(phase, test.site.dependency(), None).await?;
+        let shortfall = outage(phase, test.site.dependency(), None, &mut None).await?;
         Ok(Injected {
             shortfall,
             ..phase.submit_all(test.messages).await?
@@ -46,12 +46,20 @@ impl Injector for Outage {
         &self,
         phase: &FaultPhase<'_>,
         triggered: &Triggered<'_>,
-        _injected: &mut Injected,
+        injected: &mut Injected,
     ) -> Completed {
+        let deployment = phase.deployment;
+        // The outage is meant to hit jobs, and not the last submission.
+        wait_until(deployment.manifest().limits.observe, || {
+            !deployment.is_submitting()
+        })
+        .await;
+        let dependency = triggered.part.site.dependency();
         outage(
             phase,
-            triggered.part.site.dependency(),
+            dependency,
             Some(triggered.fault),
+            &mut injected.outlasted,
         )
         .await
     }
@@ -83,18 +91,19 @@ impl Injector for LongKill {
         _triggered: &Triggered<'_>,
         _injected: &mut Injected,
     ) -> Completed {
-        let shortfall = pass_downtime(phase).await;
+        let shortfall = pass_downtime(phase, DOWNTIME, async |_| {}).await;
         phase.deployment.rehearsal().suspend_restarts(false);
         Ok(shortfall)
     }
 }
 
 /// Lets `dependency` refuse connections for a while. That fails the call which `hold` has stopped.
-/// Returns the shortfall if the outage was shorter than planned.
+/// Sets `outlasted` if a message is set aside. Returns the shortfall if the outage was shorter than planned.
 async fn outage(
     phase: &FaultPhase<'_>,
     dependency: &DependencyName,
     hold: Option<FaultId>,
+    outlasted: &mut Option<Duration>,
 ) -> Result<Option<Shortfall>, RehearsalError> {
     let rehearsal = phase.deployment.rehearsal();
     // An orchestrator backs off from a process that keeps exiting, and does not give up on it.
@@ -113,7 +122,12 @@ async fn outage(
     if let Some(hold) = hold {
         rehearsal.disarm(hold);
     }
-    let shortfall = pass_downtime(phase).await;
+    let look = async |elapsed| {
+        if outlasted.is_none() && phase.deployment.has_set_aside().await.unwrap_or(false) {
+            *outlasted = Some(elapsed);
+        }
+    };
+    let shortfall = pass_downtime(phase, rehearsal.manifest().limits.outage, look).await;
     rehearsal.end_outages(dependency).await;
     rehearsal.suspend_restarts(false);
     phase.deployment.disturb();
@@ -121,16 +135,20 @@ async fn outage(
     Ok(shortfall)
 }
 
-/// Lets [`DOWNTIME`] pass. Returns the shortfall if not all of it could be skipped.
+/// Lets `downtime` pass, and calls `look` with the time so far after each slice. Returns the shortfall if not all of it could be skipped.
 ///
 /// A long wait would take growing steps, because it cannot see a refused connection. A client would then
 /// make too few attempts to reach its limit (`stops-after-outage`).
-async fn pass_downtime(phase: &FaultPhase<'_>) -> Option<Shortfall> {
+async fn pass_downtime(
+    phase: &FaultPhase<'_>,
+    downtime: Duration,
+    mut look: impl AsyncFnMut(Duration),
+) -> Option<Shortfall> {
     let deployment = phase.deployment;
     let limits = &deployment.manifest().limits;
     let began = deployment.now();
     let really_began = now();
-    while deployment.now() - began < DOWNTIME {
+    while deployment.now() - began < downtime {
         let waited = now() - really_began;
         let length = deployment.now() - began;
         if deployment.waits_in_real_time() && waited > limits.observe {
@@ -140,6 +158,7 @@ async fn pass_downtime(phase: &FaultPhase<'_>) -> Option<Shortfall> {
             return Some(Shortfall::CutShort(length));
         }
         deployment.pass(DOWNTIME_SLICE).await;
+        look(deployment.now() - began).await;
     }
     None
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use rehearsal_core::evidence::{Hit, Moment};
 use rehearsal_core::ids::FaultId;
-use rehearsal_engine::fault::Effect;
+use rehearsal_core::normalized::Signature;
+use rehearsal_engine::fault::{Effect, ScriptedReply};
 use rehearsal_manifest::protocol::Protocol;
 use rehearsal_verdict::model::point::TestCase;
 use rehearsal_verdict::recording::test::Injected;
@@ -95,6 +96,34 @@ impl Injector for Hang {
     ) -> Completed {
         injected.endless_wait = wait_for_timeout(phase, triggered.fault, &triggered.hit).await;
         Ok(None)
+    }
+}
+
+pub(super) struct RateLimited;
+
+#[async_trait(?Send)]
+impl Injector for RateLimited {
+    fn effect(&self, _part: &TestCase, _protocol: &dyn Protocol) -> Option<Effect> {
+        Some(Effect::Reply(Box::new(ScriptedReply {
+            status: Some(429),
+            headers: vec![("retry-after".to_owned(), "1".to_owned())],
+            body: Some(r#"{"error":"too many requests"}"#.to_owned()),
+            ..ScriptedReply::default()
+        })))
+    }
+}
+
+pub(super) struct PartialBatch;
+
+#[async_trait(?Send)]
+impl Injector for PartialBatch {
+    fn effect(&self, part: &TestCase, protocol: &dyn Protocol) -> Option<Effect> {
+        let Signature::Action { action, .. } = &part.site.crash_point()?.call.signature else {
+            return None;
+        };
+        Some(Effect::RejectLastEntry(
+            protocol.entry_error(action)?.to_owned(),
+        ))
     }
 }
 

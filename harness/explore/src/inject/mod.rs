@@ -9,6 +9,7 @@ mod downtime;
 mod error;
 mod hold;
 mod phase;
+mod poison;
 mod race;
 mod repeat;
 mod server;
@@ -30,6 +31,7 @@ use rehearsal_verdict::{FaultKind, faults};
 pub(crate) use self::crash::kill_if_slow_to_exit;
 pub(crate) use self::doom::{gets_through, narrow_error};
 pub(crate) use self::phase::{FaultPhase, Persistence};
+use crate::system::deployment::message;
 
 /// The parts of a fault that need a deployment.
 #[async_trait(?Send)]
@@ -104,7 +106,8 @@ struct Triggered<'a> {
 /// Adds to `plan` what a test needs before its deployment starts.
 pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
     // Any other overlap of two jobs would be blamed on the fault.
-    if test.messages == 1
+    let has_backlog = test.fault.is_system_wide() && !test.load().is_race;
+    if (test.messages == 1 || has_backlog)
         && !test.fault.overlaps()
         && !test.races_its_repeat()
         && !test.races_its_job
@@ -151,11 +154,15 @@ fn engine_fault(
         reply: point.reply,
         after,
     };
+    let victim = part.load().victim;
+    let messages = victim.map_or(MessageFilter::Any, |number| {
+        MessageFilter::Only(vec![message(number)])
+    });
     Some(Fault {
         // `unanswered` is the fault that drops the replies to the retries too.
         spares_retries: part.fault == FaultKind::LostReply,
         // The explorer itself reports a fault that was never triggered.
         optional: true,
-        ..Fault::new(effect, point, MessageFilter::Any, times)
+        ..Fault::new(effect, point, messages, times)
     })
 }

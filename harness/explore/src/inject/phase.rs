@@ -8,6 +8,7 @@ use rehearsal_core::ids::FaultId;
 use rehearsal_engine::fault::Point;
 use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_run::Slot;
+use rehearsal_verdict::behavior::workload::Workload;
 use rehearsal_verdict::model::point::{Phase, TestCase};
 use rehearsal_verdict::recording::test::{Injected, Rejection};
 use rehearsal_verdict::timing::finish::{Pace, TICK};
@@ -33,6 +34,7 @@ pub(crate) struct Persistence {
 pub(crate) struct FaultPhase<'a> {
     pub(crate) deployment: &'a Deployment,
     pub(crate) slot: &'a Slot,
+    pub(crate) workload: &'a Workload,
     pub(crate) pace: Pace,
     pub(crate) has_late_work: bool,
     /// Whether the control runs have found the system asleep.
@@ -120,6 +122,37 @@ impl FaultPhase<'_> {
             self.submit(2, messages).await?;
         }
         Ok(injected)
+    }
+
+    /// Like [`Self::carry_out`], but the jobs wait in their queue until all are submitted, so that a batch can form.
+    ///
+    /// They wait for only a moment, and a submit command can be slower. So `arm` is called only just before the
+    /// victim or the last message. An earlier job could otherwise be held until its call times out.
+    pub(super) async fn with_backlog(
+        &self,
+        test: &TestCase,
+        arm: impl FnOnce() -> (Vec<FaultId>, Option<FaultId>),
+    ) -> Result<Injected, RehearsalError> {
+        let first_armed = test.load().victim.unwrap_or(test.messages);
+        self.deployment.withhold_deliveries();
+        let early = self.submit(1, first_armed - 1).await?;
+        let (faults, other_hold) = arm();
+        let mut injected = Injected {
+            faults,
+            ..Injected::default()
+        };
+        let submit_rest = async {
+            let rejection = self.submit(first_armed, test.messages).await;
+            self.deployment.release_deliveries();
+            rejection
+        };
+        let completion = self.complete_faults(test, other_hold, &mut injected);
+        let (late, shortfall) = tokio::try_join!(submit_rest, completion)?;
+        Ok(Injected {
+            rejection: early.or(late),
+            shortfall,
+            ..injected
+        })
     }
 
     /// Waits for each armed fault of `test` in turn, and completes it.

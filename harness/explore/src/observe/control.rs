@@ -36,7 +36,7 @@ use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Purpose, V
 use rehearsal_verdict::timing::activity::is_started_up;
 use rehearsal_verdict::timing::finish::{Pace, TICK, poll_interval};
 use rehearsal_verdict::timing::horizon::LATE;
-use rehearsal_verdict::{FaultKind, Request};
+use rehearsal_verdict::{Guarantee, Request};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::ExploreError;
@@ -378,11 +378,8 @@ impl Observer<'_> {
 
     /// Returns the states of the restart run.
     async fn restart(&self) -> Result<Vec<State>, RehearsalError> {
-        let graceful = self
-            .context
-            .request
-            .fault_kinds
-            .contains(&FaultKind::Terminate);
+        let mut faults = self.context.request.fault_kinds.iter();
+        let graceful = faults.any(|fault| fault.guarantee() == Guarantee::Shutdown);
         let end = self.restart.now() + self.context.manifest().limits.observe;
         let mut states = restart_all(self.restart, graceful).await?;
         self.restart.pass(end - self.restart.now()).await;

@@ -28,6 +28,7 @@ use rehearsal_verdict::{JudgeError, Mark};
 
 use crate::error::ExploreError;
 use crate::inject::kill_if_slow_to_exit;
+use crate::observe::overrun;
 use crate::source::TracedCall;
 use crate::system::deployment::{Context, Deployment, Ended, Paused};
 use crate::system::timings::Part;
@@ -229,13 +230,17 @@ async fn submit(run: &Serial, deployment: &Deployment) -> Result<Unchecked, Rehe
             }
             _ => {}
         }
+        if run.load.victim.is_some() && index + 1 == run.order.len() {
+            earlier = Some(deployment.state().await?);
+        }
         if let Some(rejection) = client.process(*number).await? {
             client.assessment.add_rejection(&rejection);
             break;
         }
         if index == 0 {
             symptoms.exceptions = deployment.exceptions();
-            symptoms.dead_letters = deployment.dead_letters().await?;
+            (symptoms.dead_letters, _) = deployment.dead_letters().await?;
+            symptoms.overrun = overrun::find(deployment);
             if run.load.is_race {
                 earlier = Some(deployment.state().await?);
             }

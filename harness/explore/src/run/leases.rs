@@ -6,26 +6,28 @@ use rehearsal_manifest::protocol::ReceiveMode;
 
 use crate::system::deployment::Deployment;
 
-/// Makes the messages that running processes have abandoned visible again. A real queue does the
-/// same later. `failing` has the faults that can fail a job. Returns whether there were any messages.
-pub(super) async fn skip_visibility_timeouts(deployment: &Deployment, failing: &[FaultId]) -> bool {
-    // Ending a timeout early would make the recovery look faster than it is.
-    if deployment.manifest().limits.recovery.is_some() && deployment.is_skipping() {
+/// Makes the messages of running processes visible again, in a deployment that cannot skip to the end of their
+/// leases. Returns whether there were any messages.
+pub(super) async fn skip_visibility_timeouts(deployment: &Deployment) -> bool {
+    expire(deployment, |_| true).await
+}
+
+/// Ends the leases that began before the first hit of one of the `faults`, and have outlasted the horizon. Returns
+/// whether there were any.
+pub(super) async fn end_stale_leases(deployment: &Deployment, faults: &[FaultId]) -> bool {
+    // That would make the recovery look faster than it is.
+    if deployment.manifest().limits.recovery.is_some() {
         return false;
     }
-    let hits = failing
-        .iter()
-        .flat_map(|fault| deployment.rehearsal().hits(*fault));
-    let last_hit = hits.map(|hit| hit.call).max();
-    // A library can acknowledge a finished job much later, as apalis does with its next poll. So a
-    // delivery that met no fault is left to the library's own timers, if time can be skipped.
-    let is_abandoned = |delivery: &Delivery| {
-        let has_library = deployment.manifest().dependencies[&delivery.dependency]
-            .preset
-            .is_some();
-        let met_fault = last_hit.is_some_and(|hit| delivery.call <= hit);
-        met_fault || !has_library || !deployment.is_skipping()
-    };
+    let first_hit = |fault: &FaultId| Some(deployment.rehearsal().hits(*fault).first()?.call);
+    let hit = faults.iter().filter_map(first_hit).max();
+    expire(deployment, |delivery| {
+        hit.is_some_and(|hit| delivery.call <= hit)
+    })
+    .await
+}
+
+async fn expire(deployment: &Deployment, is_abandoned: impl Fn(&Delivery) -> bool + Copy) -> bool {
     let mut has_expired = false;
     for process in deployment.rehearsal().incarnations() {
         let consumes = &deployment.manifest().processes[&process.role].consumes;

@@ -12,12 +12,11 @@ use rehearsal_verdict::compare::{Difference, State};
 use rehearsal_verdict::judge::advice;
 use rehearsal_verdict::judge::standing::Standing;
 use rehearsal_verdict::judge::test::{Course, Judge};
-use rehearsal_verdict::model::point::TestCase;
 use rehearsal_verdict::recording::test::{Circumstances, Settled, Wait};
 use rehearsal_verdict::timing::finish::{Memory, Next, Unfinished, WaitEnd};
 use rehearsal_verdict::timing::horizon::Age;
 
-use crate::run::leases::skip_visibility_timeouts;
+use crate::run::leases::{end_stale_leases, skip_visibility_timeouts};
 use crate::run::trial::Suspicion;
 use crate::system::deployment::{Context, Deployment};
 use crate::system::timings::Part;
@@ -82,18 +81,7 @@ impl<'a> Watcher<'a, '_> {
     async fn circumstances(&self, start: &Start) -> Result<Circumstances, RehearsalError> {
         let deployment = self.deployment;
         let rehearsal = deployment.rehearsal();
-        let terminals = rehearsal.observer().ledger(|ledger| {
-            let last = ledger.subscriber_accounts().filter_map(|subscriber| {
-                let (_, state) = subscriber.account.terminals.last()?;
-                Some((subscriber.message.to_string(), state.clone()))
-            });
-            last.collect()
-        });
-        let dead_letters = if self.judge.test.is_some_and(TestCase::is_persistent) {
-            deployment.dead_letters().await?
-        } else {
-            None
-        };
+        let (dead_letters, dead_letter_count) = deployment.dead_letters().await?;
         let hits: Vec<_> = start
             .faults
             .iter()
@@ -105,8 +93,9 @@ impl<'a> Watcher<'a, '_> {
             followed_up: start.followed_up,
             hit: hits.first().and_then(|hits| hits.first()).cloned(),
             hit_counts: hits.iter().map(Vec::len).collect(),
-            terminals,
+            terminals: deployment.terminals(),
             dead_letters,
+            dead_letter_count,
         })
     }
 
@@ -122,17 +111,32 @@ impl<'a> Watcher<'a, '_> {
         start: &Start,
         is_forgotten: impl Fn() -> bool,
     ) -> Result<Recovery<'a>, RehearsalError> {
+        let recovery = self.watch(slot, workload, start, &is_forgotten).await?;
+        let settled = &recovery.settled;
+        // A job has certainly given up on its message by now. The manifest's `expire` stands in for a recovery
+        // that the deployment does not have.
+        if !settled.is_idle()
+            && settled.has_wait_end(WaitEnd::Elapsed)
+            && end_stale_leases(self.deployment, &start.faults).await
+        {
+            return self.watch(slot, workload, start, &is_forgotten).await;
+        }
+        Ok(recovery)
+    }
+
+    async fn watch(
+        &self,
+        slot: &Slot,
+        workload: &'a Workload,
+        start: &Start,
+        is_forgotten: &impl Fn() -> bool,
+    ) -> Result<Recovery<'a>, RehearsalError> {
         let deployment = self.deployment;
         let timer = deployment.begin_part(&self.context.timings, Part::Settle);
         let initial = &start.initial;
         let mut final_state = None;
         // After a long silence: the work that is still pending, which is left to the second phase.
         let mut left_to_timers = None;
-        let failing: &[FaultId] = if self.judge.only_holds_calls() {
-            &[]
-        } else {
-            &start.faults
-        };
         // Reading the state is costly, so it is not read again during this part of a silence.
         let mut reads_paused = Duration::ZERO..Duration::ZERO;
         let is_final = async |pending: &[Reason], quiet: Duration| {
@@ -146,8 +150,15 @@ impl<'a> Watcher<'a, '_> {
             let is_long = deployment.is_skipping() && quiet > workload.pace.long_silence();
             left_to_timers = is_long.then(|| pending.to_vec());
             match workload.pace.next(has_work, quiet) {
+                // Its holder is alive and may still be working, so a lease runs out in the second phase.
+                Next::ExpireDeliveries
+                    if !deployment.waits_in_real_time()
+                        && self.judge.workload.runs[0].has_slept =>
+                {
+                    return Ok(is_long);
+                }
                 Next::ExpireDeliveries => {
-                    return Ok(!skip_visibility_timeouts(deployment, failing).await && is_long);
+                    return Ok(!skip_visibility_timeouts(deployment).await && is_long);
                 }
                 Next::Compare if is_long || !reads_paused.contains(&quiet) => {}
                 Next::Compare | Next::Wait => return Ok(false),

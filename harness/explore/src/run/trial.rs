@@ -407,6 +407,7 @@ impl<'a> Trial<'a> {
             persistence: self.persistence,
             pause_in_job: advice::pause_in_job(&self.judge),
             rival_lag: Cell::new(None),
+            workload: self.judge.workload,
         };
         self.set_up(deployment).await?;
         // This comes after the setup, whose writes must not count as the work of a message.
@@ -488,6 +489,7 @@ impl<'a> Trial<'a> {
             was_right_at_first,
             is_blocked,
             has_hurried: deployment.has_hurried(),
+            changed_keys: rehearsal.changed_keys(),
             second_run: None,
         })
     }
@@ -507,7 +509,7 @@ impl<'a> Trial<'a> {
         if let Some(test) = self
             .judge
             .test
-            .filter(|test| matches!(test.fault, FaultKind::PermanentError | FaultKind::Outage))
+            .filter(|test| test.fault.dooms_job() || test.fault == FaultKind::Outage)
             && let Some(point) = test.site.crash_point()
         {
             let digests = |calls: &[AnsweredCall]| -> BTreeSet<u64> {
@@ -520,7 +522,9 @@ impl<'a> Trial<'a> {
             };
             let next = digests(&workload.runs[0].next_calls);
             // The error must end if the harness cannot tell the requests of two messages apart.
-            if test.fault.dooms_job() && next.is_disjoint(&digests(&workload.runs[0].calls)) {
+            if test.fault == FaultKind::PermanentError
+                && next.is_disjoint(&digests(&workload.runs[0].calls))
+            {
                 refusal = inject::narrow_error(deployment, test, injected.faults[0]);
             }
             deployment.rehearsal().disarm(injected.faults[0]);

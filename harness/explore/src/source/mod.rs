@@ -260,6 +260,7 @@ mod tests {
     /// Returns the flow of a worker that makes these calls, which are separated by commas.
     fn flow(names: &str) -> Flow {
         let calls = names.split(", ").map(|name| FlowCall {
+            names_message: false,
             process: "worker".into(),
             call: NormalizedCall::new("database".into(), Signature::Statements(name.to_owned())),
             reply: ReplyKind::Data,

@@ -575,19 +575,45 @@ impl Deployment {
         ))
     }
 
-    /// Returns the first dead-letter queue that has a message.
-    pub(crate) async fn dead_letters(&self) -> Result<Option<String>, RehearsalError> {
+    /// Returns the first dead-letter queue that has a message, and the number of messages in all of them.
+    pub(crate) async fn dead_letters(&self) -> Result<(Option<String>, usize), RehearsalError> {
         let manifest = self.manifest();
+        let mut first = None;
+        let mut total = 0;
         for (dependency, queue) in manifest.queues() {
             if manifest.dependencies[dependency]
                 .config
                 .is_dead_letter(queue)
-                && self.rehearsal().queues().visible_count(queue).await? > 0
+                && let Ok(count @ 1..) =
+                    usize::try_from(self.rehearsal().queues().visible_count(queue).await?)
             {
-                return Ok(Some(queue.to_owned()));
+                first.get_or_insert_with(|| queue.to_owned());
+                total += count;
             }
         }
-        Ok(None)
+        Ok((first, total))
+    }
+
+    /// Returns the name of each message that has reached a terminal state, with the last such state.
+    pub(crate) fn terminals(&self) -> Vec<(String, String)> {
+        self.rehearsal().observer().ledger(|ledger| {
+            let last = ledger.subscriber_accounts().filter_map(|subscriber| {
+                let (_, state) = subscriber.account.terminals.last()?;
+                Some((subscriber.message.to_string(), state.clone()))
+            });
+            last.collect()
+        })
+    }
+
+    /// Returns whether a message is in a dead-letter queue, or in a terminal state that sets it aside.
+    pub(crate) async fn has_set_aside(&self) -> Result<bool, RehearsalError> {
+        let allowed = &self.manifest().explore.allowed;
+        let has_ended = || {
+            self.terminals()
+                .iter()
+                .any(|(_, state)| allowed.contains(state))
+        };
+        Ok(!allowed.is_empty() && has_ended() || self.dead_letters().await?.0.is_some())
     }
 
     /// Returns the exceptions that the workers have printed. A server's failure shows in its reply.

@@ -92,6 +92,12 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
+    /// Returns whether the server may count the deliveries of a message in a place that its state does
+    /// not show.
+    fn counts_deliveries(&self, _queue: &str) -> bool {
+        true
+    }
+
     /// Returns whether `queue` guarantees FIFO delivery.
     fn is_ordered(&self, _queue: &str) -> bool {
         false

@@ -84,6 +84,11 @@ pub trait Protocol: Sync {
         None
     }
 
+    /// Returns the code with which one entry of `action` can fail for a while, although the call succeeds.
+    fn entry_error(&self, _action: &str) -> Option<&'static str> {
+        None
+    }
+
     /// Returns whether a dependency with this protocol is an external service. A write to an
     /// external service cannot be undone.
     fn is_service(&self) -> bool {
@@ -170,6 +175,11 @@ impl ReceiveMode {
     /// messages for as long as the subscription lasts.
     pub fn is_subscription(self) -> bool {
         matches!(self, Self::Pushed | Self::Assigned)
+    }
+
+    /// Returns whether the system's own code, and not the server, takes a message back from a dead consumer.
+    pub fn is_recovered_by_system(self) -> bool {
+        matches!(self, Self::Popped | Self::Claimed)
     }
 
     /// Returns whether only a consumer makes the call that receives.

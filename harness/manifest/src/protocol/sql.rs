@@ -21,6 +21,10 @@ impl Config for SqlConfig {
         others.any(|other| other.dead_letter.as_deref() == Some(queue))
     }
 
+    fn counts_deliveries(&self, _: &str) -> bool {
+        false
+    }
+
     fn is_unconsumed(&self, queue: &str) -> bool {
         self.queues
             .get(queue)

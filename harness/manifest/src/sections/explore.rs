@@ -19,9 +19,10 @@ use crate::yaml::node::{Node, Value};
 /// The `explore` section.
 #[derive(Clone, Debug, Default)]
 pub struct Explore {
-    /// Terminal states that are acceptable after a fault, even if the message reaches a different
-    /// state in the fault-free runs.
+    /// The terminal states in which the system sets a message aside.
     pub allowed: Vec<String>,
+    /// The addresses of the stores in which each new record is a message that was set aside.
+    pub set_aside: Vec<String>,
     /// The addresses of the state to ignore when a test is compared with the fault-free runs.
     pub ignore: Vec<String>,
     /// The addresses of files to compare although the system also writes them without any work.
@@ -47,10 +48,13 @@ pub enum JobList {
 keys! {
     ExploreKeys: "explore", "Accepted differences";
 
-    /// Terminal states that are acceptable after a fault, even if the message reaches a different
-    /// state in the fault-free runs. If a message ends in such a state, the test is checked only
-    /// for duplicated work.
+    /// The terminal states in which your system sets a message aside, as a dead-letter queue does. Such a
+    /// state is correct if the fault has made the job impossible, or has left the outcome of a request
+    /// unknown.
     ALLOWED("allowed") { shape: List(&Text), default: Described("none"), example: "[quarantined]" }
+    /// The tables, keys and queues in which your system sets messages aside itself. Each new record
+    /// counts as a dead letter. Write each as in `ignore`.
+    SET_ASIDE("set_aside") { shape: List(&Text), default: Described("none"), example: "[quarantine]" }
     /// The addresses of state to exclude from the comparison: `table`, `table.column`,
     /// `table.column.member`, `redis/KEY`, `redis/KEY.field`, `dependency/queue`, `service`,
     /// `service/path`, or a file as `./path`, `~/path`, `/tmp/path` or `scratch/path`. Replace `redis` and `service` with the name of the
@@ -63,8 +67,8 @@ keys! {
     /// The files to compare although your system also writes them at startup or while it is idle. Such
     /// a file otherwise counts as a log or a cache. Write each as in `ignore`.
     COMPARE("compare") { shape: List(&Text), default: Described("none"), example: "[./data/ledger.csv]" }
-    /// The kinds of message whose job prints an exception or ends in a dead-letter queue even
-    /// without faults. For any other kind, `rehearse explore` then stops. If the manifest has no
+    /// The kinds of message whose job prints an exception, outlasts its lease or ends in a dead-letter
+    /// queue even without faults. For any other kind, `rehearse explore` then stops. If the manifest has no
     /// `messages.kinds`, the only kind is `plain`.
     MAY_FAIL("may_fail") { shape: List(&Text), default: Described("none"), example: "[plain]" }
     /// The kinds of message that change nothing by themselves, such as a sweeper. For any other kind,
@@ -104,6 +108,7 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
     // Table names cannot be checked until the database exists, so `rehearse explore` checks them
     // later.
     let ignore = read_texts(cx, &table, ExploreKeys::IGNORE, |_, _, _| Some(()));
+    let set_aside = read_texts(cx, &table, ExploreKeys::SET_ASIDE, |_, _, _| Some(()));
     let compare = read_texts(cx, &table, ExploreKeys::COMPARE, |cx, node, address| {
         if is_file_address(address) {
             return Some(());
@@ -135,6 +140,7 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
         periodic: periodic?.unwrap_or_default(),
         jobs: jobs?,
         allowed: allowed?,
+        set_aside: set_aside?,
         ignore: ignore?,
         compare: compare?,
         may_fail: may_fail?,

@@ -25,6 +25,8 @@ pub struct Limits {
     pub horizon: Duration,
     /// The longest time that a system may take to recover from a fault.
     pub recovery: Option<Duration>,
+    /// How long a dependency is down in the `outage` test of `explore`.
+    pub outage: Duration,
     /// The timeout for all build commands together.
     pub build: Duration,
 }
@@ -40,6 +42,7 @@ impl Default for Limits {
             visibility: None,
             horizon: default(LimitsKeys::HORIZON),
             recovery: None,
+            outage: default(LimitsKeys::OUTAGE),
             build: default(LimitsKeys::BUILD),
         }
     }
@@ -59,7 +62,8 @@ keys! {
     /// run in the meantime. Use `0s` to disable the observation period.
     OBSERVE("observe") { shape: Duration, default: Literal("4s"), example: "2s" }
     /// The longest time a message may stay invisible after its worker exits. Set this if your
-    /// system returns messages to the queue with a delay longer than the visibility timeout.
+    /// system returns messages to the queue with a delay longer than the visibility timeout. `explore`
+    /// checks it only if it is set.
     VISIBILITY("visibility") {
         shape: Duration,
         default: Described("the queue's `VisibilityTimeout`"),
@@ -73,6 +77,9 @@ keys! {
     /// test of `explore` takes longer, that is a finding. Setting this also keeps `explore` from
     /// ending visibility timeouts early.
     RECOVERY("recovery") { shape: Duration, default: Described("no limit"), example: "15m" }
+    /// The longest outage of a dependency that your jobs must outlast. The `outage` test of `explore`
+    /// skips this time.
+    OUTAGE("outage") { shape: Duration, default: Literal("5m"), example: "30m" }
     /// The timeout for all build commands together.
     BUILD("build") { shape: Duration, default: Literal("15m"), example: "30m" }
 }
@@ -93,6 +100,7 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
             None => Some(None),
         });
     let horizon = table.duration(cx, LimitsKeys::HORIZON);
+    let outage = table.duration(cx, LimitsKeys::OUTAGE);
     let build = table.duration(cx, LimitsKeys::BUILD);
     Some(Limits {
         step: step?,
@@ -102,6 +110,7 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
         visibility: visibility?,
         horizon: horizon?,
         recovery: recovery?,
+        outage: outage?,
         build: build?,
     })
 }

@@ -50,6 +50,12 @@ pub trait Interceptor: Send + Sync + 'static {
         deliverable: bool,
     ) -> BoxFuture<'static, ReplyAction>;
 
+    /// Returns whether a fault waits for the recipient of a mail, which is then a call by itself.
+    fn awaits_recipient(&self, dependency: &DependencyName) -> bool {
+        let _ = dependency;
+        false
+    }
+
     /// Returns whether HTTP request bodies for this dependency must be buffered completely, up to
     /// the memory limit. Otherwise long bodies are streamed.
     fn needs_request_bodies(&self, dependency: &DependencyName) -> bool {

@@ -1,6 +1,6 @@
 //! Serves one SMTP connection (RFC 5321).
 //!
-//! The proxy itself acts as the mail server. Only a complete mail is a call, which goes to an HTTP
+//! The proxy itself acts as the mail server. A complete mail is a call, which goes to an HTTP
 //! stub that records it. The *gate* closes just before the client's process is killed, and the
 //! connection then falls silent.
 
@@ -118,10 +118,7 @@ impl Connection {
                 *recipients = Some(Vec::new());
                 "250 OK"
             }
-            ("RCPT", Some(recipients)) => {
-                recipients.push(address(argument).to_owned());
-                "250 OK"
-            }
+            ("RCPT", Some(_)) => return self.add_recipient(address(argument)).await,
             ("DATA", Some(recipients)) if !recipients.is_empty() => return self.receive().await,
             ("RCPT" | "DATA", _) => "503 send MAIL FROM, RCPT TO and DATA in this order",
             ("QUIT", _) => {
@@ -170,6 +167,27 @@ impl Connection {
         self.respond("235 Authenticated").await
     }
 
+    /// Accepts a recipient, unless a fault refuses it.
+    async fn add_recipient(&mut self, address: &str) -> Result<(), End> {
+        let proxy = &self.context.proxy;
+        if proxy.interceptor.awaits_recipient(&proxy.dependency) {
+            let mail = Mail::parse(vec![address.to_owned()], b"");
+            let call = self
+                .context
+                .new_call(Request::new(mail), self.client.buffer.len());
+            let action = await_decision(&call, &self.context, &mut self.client, READ_AHEAD).await?;
+            if let RequestAction::Respond(reply) = action {
+                return self.answer(&call, &reply).await;
+            }
+            let event = ProxyEvent::Abandoned(&call, Side::Before);
+            self.context.proxy.interceptor.on_event(event);
+        }
+        self.recipients
+            .get_or_insert_default()
+            .push(address.to_owned());
+        self.respond("250 OK").await
+    }
+
     /// Reads the content of a mail, and handles the mail as one call.
     async fn receive(&mut self) -> Result<(), End> {
         self.respond("354 End the mail with a line that has only a dot")
@@ -208,6 +226,10 @@ impl Connection {
             // SMTP declares no fault that alters a call.
             _ => self.forward(&call, &json).await?,
         };
+        self.answer(&call, &reply).await
+    }
+
+    async fn answer(&mut self, call: &Call, reply: &Reply) -> Result<(), End> {
         let Some(&MailReply(code)) = reply.get() else {
             return Err(End(reply.describe()));
         };
@@ -220,7 +242,7 @@ impl Connection {
             self.context
                 .proxy
                 .interceptor
-                .on_event(ProxyEvent::Abandoned(&call, Side::After));
+                .on_event(ProxyEvent::Abandoned(call, Side::After));
             return Err(end);
         }
         if code == CLOSING {

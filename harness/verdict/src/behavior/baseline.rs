@@ -21,6 +21,7 @@ use crate::model::health::StackTrace;
 use crate::model::jobs::{JobCoverage, SkippedSample};
 use crate::model::kinds::{can_share_rehearsal, job_of, kinds};
 use crate::model::point::Load;
+use crate::model::request::Request;
 use crate::model::trace::GeneratedNames;
 use crate::recording::Recording;
 use crate::recording::control::{
@@ -43,6 +44,8 @@ pub struct Baseline {
     pub(crate) jobs: JobCoverage,
     /// The workloads of the race tests. Their controls run when the first test needs them.
     races: BTreeMap<Load, Derived<Workload>>,
+    /// Likewise for the tests in which several messages wait at once.
+    backlogs: BTreeMap<Load, Derived<Workload>>,
     further: FurtherControls,
 }
 
@@ -137,6 +140,7 @@ impl Baseline {
             further: recording.further.clone(),
             workloads,
             races: races(manifest),
+            backlogs: backlogs(manifest),
             jobs: JobCoverage {
                 registered: controls.registered_jobs.clone(),
                 skipped,
@@ -145,10 +149,16 @@ impl Baseline {
         })
     }
 
-    /// Returns the workload of `load`. That of a race may need controls of its own.
+    /// Returns the workload of `load`. That of a race or a backlog may need controls of its own.
     pub fn workload(&self, load: &Load) -> Result<&Workload, Unavailable> {
+        if let Some(workload) = self.workloads.get(load) {
+            return Ok(workload);
+        }
         let Some(race) = self.races.get(load) else {
-            return Ok(&self.workloads[load]);
+            let mut workloads = self.workloads.values();
+            let smallest = workloads.find(|workload| workload.load.kind == load.kind);
+            let smallest = smallest.expect("each kind that is tested has a workload");
+            return self.backlogs[load].get_or_derive(|| smallest.with_backlog(load));
         };
         let derive = || {
             let is_racing = |workload: &&Workload| {
@@ -217,7 +227,11 @@ impl Baseline {
         };
         let is_tested =
             |kind: &Option<String>| self.workloads.keys().any(|load| load.kind == *kind);
-        if !is_tested(&load.kind) || !(load.is_race || self.workloads.contains_key(&load)) {
+        if !is_tested(&load.kind)
+            || !(load.is_race
+                || self.workloads.contains_key(&load)
+                || self.backlogs.contains_key(&load))
+        {
             return None;
         }
         let workload = self.workload(&load).ok()?;
@@ -304,10 +318,28 @@ fn races(manifest: &Manifest) -> BTreeMap<Load, Derived<Workload>> {
             messages: 2,
             against: other.clone().filter(|_| other != kind),
             is_race: true,
+            victim: None,
         };
         (load, Derived::default())
     });
     races.collect()
+}
+
+/// Returns an entry for each backlog of each kind of message.
+fn backlogs(manifest: &Manifest) -> BTreeMap<Load, Derived<Workload>> {
+    let sizes = [
+        (Request::BACKLOG, None),
+        (Load::WITH_VICTIM, Some(Load::VICTIM)),
+    ];
+    let loads = kinds(manifest).into_iter().flat_map(|kind| {
+        sizes.map(|(messages, victim)| Load {
+            kind: kind.clone(),
+            messages,
+            victim,
+            ..Load::default()
+        })
+    });
+    loads.map(|load| (load, Derived::default())).collect()
 }
 
 /// Derives a workload from its first two runs, if they show a job that works.
@@ -389,19 +421,26 @@ fn skipped(manifest: &Manifest, failed: &[(Load, JudgeError)]) -> Vec<SkippedSam
     samples.collect()
 }
 
-/// Fails if an entry of `explore.ignore` names nothing in `state`.
+/// Fails if an entry of `explore.ignore` or `explore.set_aside` names nothing in `state`.
 fn check_ignored(manifest: &Manifest, state: &State) -> Result<(), JudgeError> {
-    let (unknown, known) = Filter::unknown(&manifest.explore.ignore, state);
     let is_queue = |name: &str| {
         manifest
             .queues()
             .any(|(of, queue)| name == format!("{of}/{queue}"))
     };
-    match unknown.into_iter().find(|name| !is_queue(name)) {
-        Some(name) => Err(JudgeError::UnknownIgnore {
-            name: name.clone(),
-            nearest: nearest(name, known.iter().map(String::as_str)),
-        }),
+    let find_unknown = |addresses| {
+        let (unknown, known) = Filter::unknown(addresses, state);
+        let name = unknown.into_iter().find(|name| !is_queue(name))?;
+        Some((
+            name.clone(),
+            nearest(name, known.iter().map(String::as_str)),
+        ))
+    };
+    if let Some((name, nearest)) = find_unknown(&manifest.explore.ignore) {
+        return Err(JudgeError::UnknownIgnore { name, nearest });
+    }
+    match find_unknown(&manifest.explore.set_aside) {
+        Some((name, nearest)) => Err(JudgeError::UnknownSetAside { name, nearest }),
         None => Ok(()),
     }
 }
@@ -440,10 +479,14 @@ pub fn check_job(
             trace.explain(manifest, calls)
         }
     }));
-    if signs.is_empty() || manifest.explore.may_fail.contains(&kind) {
-        return Ok(());
+    // On a busy machine, one run can be slow by chance.
+    let always_overruns = runs.iter().all(|run| run.symptoms.overrun.is_some());
+    match symptoms.overrun.clone().filter(|_| always_overruns) {
+        _ if manifest.explore.may_fail.contains(&kind) => Ok(()),
+        Some(overrun) => Err(JudgeError::LeaseTooShort { kind, overrun }),
+        None if signs.is_empty() => Ok(()),
+        None => Err(JudgeError::JobFails { kind, signs }),
     }
-    Err(JudgeError::JobFails { kind, signs })
 }
 
 /// Fails if an action changes nothing, and is not meant to.

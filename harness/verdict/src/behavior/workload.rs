@@ -10,7 +10,9 @@ use std::time::Duration;
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::Manifest;
 
-use crate::compare::{Comparison, DifferenceKind, Expected, Filter, State};
+use crate::compare::{
+    Comparison, Difference, DifferenceKind, Direction, Expectation, Expected, Filter, State,
+};
 use crate::model::error::JudgeError;
 use crate::model::point::Load;
 use crate::model::routine::Routine;
@@ -92,6 +94,10 @@ pub struct Workload {
     drift: [Derived<Drift>; 2],
     /// Whether the last message is a follow-up message.
     has_follow_up: bool,
+    /// With a [victim](Load::victim): the state after only the other messages.
+    possible: Option<Expected>,
+    /// For a [backlog](Self::with_backlog): the values that depend on the order of its messages.
+    order_effects: Option<Derived<Drift>>,
 }
 
 impl Workload {
@@ -119,7 +125,97 @@ impl Workload {
             queued_jobs: Derived::default(),
             drift: Default::default(),
             has_follow_up: false,
+            possible: None,
+            order_effects: None,
         })
+    }
+
+    /// Returns the workload in which the messages of `load` wait at once. A victim comes last in its control
+    /// runs, so that they also show the state without it.
+    pub(super) fn with_backlog(&self, load: &Load) -> Result<Self, Unavailable> {
+        let others = (1..=load.messages).filter(|number| Some(*number) != load.victim);
+        let order: Vec<u32> = others.chain(load.victim).collect();
+        let runs = Variant::pair(Purpose::First).map(|variant| Serial {
+            load: load.clone(),
+            // This is the follow-up message.
+            extra: u32::from(load.victim.is_none()),
+            ..self.serial(&order, variant)
+        });
+        let id = ControlId {
+            load: load.clone(),
+            has_follow_up: false,
+            order: order.clone(),
+            purpose: Purpose::First,
+        };
+        let runs = self.inputs.further.get(Control {
+            id,
+            runs: runs.into(),
+        })?;
+        let earlier: Option<Vec<&State>> = runs.iter().map(|run| run.earlier.as_ref()).collect();
+        let possible =
+            earlier.map(|states| Expected::new(&self.filter, &states, Some(&runs[0].state)));
+        Ok(Self {
+            orders: vec![order],
+            possible: possible.transpose().map_err(JudgeError::Unstable)?,
+            order_effects: Some(Derived::default()),
+            pace: self.pace,
+            ..Self::new(&self.inputs, &self.filter, load.clone(), runs)?
+        })
+    }
+
+    /// Returns the work in `state` that the messages other than the victim still owe. A value that fits the state
+    /// after all messages is not among it, because the victim may have got that far.
+    pub(crate) fn owed(&self, state: &State) -> Vec<Difference> {
+        let Some(possible) = &self.possible else {
+            return Vec::new();
+        };
+        let of_all = self.compare(state).differences;
+        let mut owed = possible.compare(state).differences;
+        self.excuse_order(&mut owed);
+        owed.retain_mut(|difference| {
+            let versions = of_all.iter().filter(|other| {
+                other.address == difference.address && other.record == difference.record
+            });
+            let paths: Vec<&String> = versions
+                .flat_map(|other| &other.changes)
+                .map(|change| &change.path)
+                .collect();
+            // Only the error path sets a value that the fault-free runs lack, or leave at zero.
+            difference.changes.retain(|change| {
+                paths.contains(&&change.path)
+                    && change.direction != Direction::TooMuch
+                    && change.expected != Expectation::Absent
+            });
+            difference.kind == DifferenceKind::Missing || !difference.changes.is_empty()
+        });
+        owed
+    }
+
+    fn excuse_order(&self, differences: &mut Vec<Difference>) {
+        if let Some(effects) = self.order_effects.as_ref().and_then(Derived::get) {
+            effects.excuse_order(differences);
+        }
+    }
+
+    /// Learns which values change if the messages come in the opposite order.
+    fn learn_order_effects(&self, effects: &Derived<Drift>) -> Result<(), Unavailable> {
+        let derive = || {
+            let reversed: Vec<u32> = self.orders[0].iter().rev().copied().collect();
+            let [_, variant] = Variant::pair(Purpose::Refining);
+            let other = match self.inputs.further.get(self.control(&[variant], &reversed)) {
+                // The system accepts only one order, so the differences are reported.
+                Err(Unavailable::Failed(error)) if !error.is_harness_error() => Vec::new(),
+                runs => runs?,
+            };
+            let other = other.iter().map(|run| self.expected.compare(&run.state));
+            Ok(Drift::new(&Comparison::default(), other))
+        };
+        effects.get_or_derive(derive).map(drop)
+    }
+
+    /// See [`Filter::outline`].
+    pub fn outline(&self, state: &State) -> Vec<String> {
+        self.filter.outline(state)
     }
 
     /// Returns the routine of the exploration in which this workload has run.
@@ -187,6 +283,7 @@ impl Workload {
             Ok(Box::new(Self {
                 orders,
                 has_follow_up: true,
+                order_effects: self.order_effects.as_ref().map(|_| Derived::default()),
                 ..Self::new(&self.inputs, &self.filter, load, runs)?
             }))
         };
@@ -250,7 +347,9 @@ impl Workload {
             .iter()
             .map(|expected| expected.compare(state));
         let closest = comparisons.min_by_key(|comparison| comparison.differences.len());
-        closest.expect("there is an expected state")
+        let mut closest = closest.expect("there is an expected state");
+        self.excuse_order(&mut closest.differences);
+        closest
     }
 
     /// Returns whether further control runs could explain the differences in `comparison`. Two runs
@@ -263,18 +362,25 @@ impl Workload {
                 .any(|difference| difference.kind == kind)
         };
         let is_certain = self.orders.len() == 1 && comparison.is_plainly_wrong();
-        let is_refined = self.refined.get().is_some();
+        let order_effects = self.order_effects.as_ref();
+        let is_refined =
+            self.refined.get().is_some() || order_effects.and_then(Derived::get).is_some();
         if comparison.differences.is_empty() || comparison.is_untouched || is_refined || is_certain
         {
             return false;
         }
         // A record with a varying value can appear as one that is missing and one that is unexpected.
         let is_replaced = has(DifferenceKind::Missing) && has(DifferenceKind::Unexpected);
-        self.load.messages > 1 || has(DifferenceKind::Changed) || is_replaced
+        self.load.messages > 1 && order_effects.is_none()
+            || has(DifferenceKind::Changed)
+            || is_replaced
     }
 
     /// Replaces the expected state with all states that further controls show to be correct.
     pub(crate) fn refine(&self) -> Result<(), Unavailable> {
+        if let Some(effects) = &self.order_effects {
+            return self.learn_order_effects(effects);
+        }
         let derive = || match self.correct_states() {
             // The system is not even reliable without faults, so the differences are reported.
             Err(Unavailable::Failed(error)) if !error.is_harness_error() => {

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use regex::Regex;
 use rehearsal_core::state::{StoreKind, TEMPORARY, is_file_address};
+use rehearsal_core::timestamps::mask_timestamps;
 use serde_json::Value;
 
 use super::files::FileBookkeeping;
-use super::item::{Item, Period, State, StoreId, prepared_rows, subtract, text};
+use super::item::{Item, Period, State, StoreId, prepared_rows, subtract, text, without_generated};
 use super::pattern::{Pattern, skeleton};
 
 /// Selects the items and leaves to compare.
@@ -200,6 +201,29 @@ impl Filter {
             kept
         })
         .collect()
+    }
+
+    /// Returns all records of `state` without their times and generated values, in a fixed order. Ignored
+    /// records are among them, because a count of attempts is often ignored.
+    pub(crate) fn outline(&self, state: &State) -> Vec<String> {
+        let filter = Self {
+            ignored: Vec::new(),
+            ..self.clone()
+        };
+        let items = [&state.items, &state.expiring].map(|items| filter.apply(items, &state.period));
+        let outline = |item: &Item| {
+            let leaves = item.leaves.iter();
+            let leaves = leaves
+                .map(|(path, value)| (path.as_str(), mask_timestamps(&text(value)).into_owned()));
+            format!(
+                "{} {:?}",
+                item.store.name,
+                without_generated(&leaves.collect())
+            )
+        };
+        let mut records: Vec<String> = items.iter().flatten().map(outline).collect();
+        records.sort();
+        records
     }
 
     /// Returns whether `explore.ignore` covers an address.

@@ -171,6 +171,16 @@ impl State {
         self.items.len()
     }
 
+    /// Returns the number of records at these addresses that did not exist before the first message.
+    pub fn count_new(&self, addresses: &[String]) -> usize {
+        let is_listed = |item: &&Item| {
+            let mut listed = addresses.iter();
+            listed.any(|address| item.store.name == *address || item.address() == *address)
+        };
+        let count = |items: &[Item]| items.iter().filter(is_listed).count();
+        count(&self.items).saturating_sub(count(&self.initial))
+    }
+
     /// Returns this state with the initial records of an `earlier` one from the same test.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {

@@ -3,6 +3,7 @@
 use rehearsal_core::ids::RoleName;
 
 use super::Fault;
+use super::job::Job;
 use super::overtaken;
 use super::planner::{Group, Planner, Traces, Work};
 use super::spot::{Spot, Worth};
@@ -121,6 +122,29 @@ impl Fault for KillChild {
         let mut groups = merged(planner, role, trace, Merge::WithinCalls);
         groups.retain(|group| is_child(group[0]));
         groups
+    }
+}
+
+pub(super) struct Shutdown;
+
+impl Fault for Shutdown {
+    fn plan(&self, planner: &Planner<'_>, work: &Work<'_>, _gaps: &mut Vec<Gap>) -> Vec<TestCase> {
+        // A stub answers at once, so the slowest call is the one that is slow in production.
+        let choose = |job: &Job<'_>| {
+            let (call, point) = job.work(planner)?;
+            let reply = Some(call.reply);
+            Some(CrashPoint { reply, ..point })
+        };
+        let worker = |job: &Job<'_>| job.delivery.process.clone();
+        let points = Job::once_for_each(planner, work, worker, choose);
+        points
+            .iter()
+            .map(|point| planner.with_backlog(point))
+            .collect()
+    }
+
+    fn words(&self, scene: &Scene<'_>) -> Words {
+        Terminate.words(scene)
     }
 }
 

@@ -12,7 +12,6 @@ use crate::model::coverage::Gap;
 use crate::model::flow::{CallKind, Flow, FlowCall};
 use crate::model::point::{CrashPoint, Site, TestCase};
 use crate::model::trace::Trace;
-use crate::timing::horizon::DOWNTIME;
 
 pub(super) struct Outage;
 
@@ -43,7 +42,7 @@ impl Fault for Outage {
         } else {
             "and returns before the message comes".to_owned()
         };
-        let length = describe(DOWNTIME);
+        let length = describe(scene.flow.outage);
         Words {
             trigger: format!("after an outage of `{dependency}`"),
             event: format!("`{dependency}` refuses connections for {length}, {start}"),
@@ -143,7 +142,7 @@ fn outage(
             && call.is_some_and(|call| meets_job(flow, call, dependency))
     };
     if let Some(point) = trace.points().iter().find(is_start) {
-        return Some(planner.at_call(&[point]));
+        return Some(planner.with_backlog(point));
     }
     // Nothing keeps a connection to a service or an object store, so an idle system would not notice.
     let protocol = planner.manifest().protocol_of(dependency);

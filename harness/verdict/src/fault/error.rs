@@ -1,5 +1,7 @@
 //! Faults that fail one call, after which the job can still succeed.
 
+use rehearsal_core::normalized::Signature;
+
 use super::Fault;
 use super::LOW_PRIORITY;
 use super::planner::{Candidate, Planner, Work};
@@ -200,6 +202,69 @@ impl Fault for Hang {
         // timeout, and needs none while its server is healthy.
         candidate.point.reply.is_none()
             && (protocol.is_service() || protocol.has_objects() && !planner.has_default_faults())
+    }
+}
+
+pub(super) struct RateLimited;
+
+impl Fault for RateLimited {
+    fn plan(&self, planner: &Planner<'_>, work: &Work<'_>, gaps: &mut Vec<Gap>) -> Vec<TestCase> {
+        planner.at_each_call(work, gaps)
+    }
+
+    fn words(&self, scene: &Scene<'_>) -> Words {
+        let Scene {
+            process,
+            dependency,
+            call,
+            plain_call,
+            ..
+        } = scene;
+        Words {
+            trigger: format!("after status 429 from `{dependency}`"),
+            event: format!("`{process}` gets status 429 with `Retry-After` from {call}"),
+            note: format!("{plain_call} gets status 429"),
+        }
+    }
+
+    fn fits(&self, planner: &Planner<'_>, candidate: Candidate<'_>) -> bool {
+        let point = candidate.point;
+        point.reply.is_none()
+            && planner.protocol_at(point).is_service()
+            && matches!(point.call.signature, Signature::Request { .. })
+    }
+}
+
+pub(super) struct PartialBatch;
+
+impl Fault for PartialBatch {
+    fn plan(&self, planner: &Planner<'_>, work: &Work<'_>, gaps: &mut Vec<Gap>) -> Vec<TestCase> {
+        planner.at_each_call(work, gaps)
+    }
+
+    fn words(&self, scene: &Scene<'_>) -> Words {
+        let Scene {
+            process,
+            dependency,
+            call,
+            plain_call,
+            ..
+        } = scene;
+        Words {
+            trigger: format!("after a failed entry in a batch to `{dependency}`"),
+            event: format!(
+                "`{process}` gets a successful reply to {call} that lists one entry as failed"
+            ),
+            note: format!("one entry of {plain_call} fails"),
+        }
+    }
+
+    fn fits(&self, planner: &Planner<'_>, candidate: Candidate<'_>) -> bool {
+        let point = candidate.point;
+        let Signature::Action { action, .. } = &point.call.signature else {
+            return false;
+        };
+        point.reply.is_none() && planner.protocol_at(point).entry_error(action).is_some()
     }
 }
 

@@ -7,6 +7,7 @@ mod crash;
 mod doom;
 mod downtime;
 mod error;
+mod job;
 mod overtaken;
 pub(crate) mod planner;
 mod race;

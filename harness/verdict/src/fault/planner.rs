@@ -170,7 +170,9 @@ impl Planner<'_> {
                 is_durable: step.is_durable,
                 holds_message: step.holds_message,
             };
-            step.point.process == *role && super::of(self.fault).fits(self, candidate)
+            step.point.process == *role
+                && (step.point.nth == 1 || !self.fault.is_once_per_call())
+                && super::of(self.fault).fits(self, candidate)
         };
         let may_merge =
             self.fault.can_follow() && self.fault.fails_call() && !self.scope.request.thorough;
@@ -194,6 +196,21 @@ impl Planner<'_> {
             is_open = is_inside;
         }
         groups
+    }
+
+    /// Returns a test at `point` in which several jobs wait. The copies of a sample are not separate jobs.
+    pub(super) fn with_backlog(&self, point: &CrashPoint) -> TestCase {
+        let request = self.scope.request;
+        let messages = match request.messages {
+            _ if self.load.is_sample() => self.load.messages,
+            _ if self.fault.has_victim() => Load::WITH_VICTIM,
+            Some(messages) => messages,
+            None => request.backlog,
+        };
+        TestCase {
+            messages,
+            ..self.at_call(&[point])
+        }
     }
 
     /// Returns a test at the first point of `group`, which stands for the other points too.

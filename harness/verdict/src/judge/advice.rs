@@ -69,11 +69,32 @@ pub fn expects_timer(judge: &Judge<'_>, settled: &Settled) -> bool {
         || judge
             .test
             .is_some_and(|test| test.parts().all(|part| part.fault.stops_process()))
-        || !settled.is_idle() && settled.pending().iter().all(is_only_delayed)
+        || !settled.is_idle()
+            && settled
+                .pending()
+                .iter()
+                .all(|reason| is_only_delayed(reason) || is_leased(judge, reason))
 }
 
 /// Returns whether `reason` is work that a fault-free run does not leave behind.
 pub fn is_work(judge: &Judge<'_>, reason: &Reason) -> bool {
     let leaves_delayed = judge.workload.runs[0].leaves_delayed;
     is_unusual_work(reason, leaves_delayed, &judge.behavior.baseline.filter)
+}
+
+/// Returns whether `reason` is only a message in flight whose lease nothing renews.
+fn is_leased(judge: &Judge<'_>, reason: &Reason) -> bool {
+    let Reason::Queue {
+        dependency,
+        queue,
+        visible: 0,
+        ..
+    } = reason
+    else {
+        return false;
+    };
+    let dependency = &judge.manifest().dependencies[dependency];
+    dependency.preset.is_none()
+        && dependency.config.has_visibility(queue)
+        && !dependency.config.renews_leases(queue)
 }

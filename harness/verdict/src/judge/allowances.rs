@@ -4,9 +4,10 @@ use rehearsal_core::call::ReplyKind;
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::normalized::NormalizedCall;
 
-use crate::compare::{Comparison, Difference, State};
+use crate::compare::{Comparison, Difference, DifferenceKind, State};
 use crate::judge::classify::{drop_repeats, keep_only_duplicates};
 use crate::judge::doomed::{Doomed, Writes};
+use crate::judge::fates::{SetAside, messages_in, set_aside};
 use crate::judge::retry_traces::RetryTraces;
 use crate::judge::test::{Course, Judge};
 use crate::model::conflict::{is_queued_hold, keep_overwrites};
@@ -17,8 +18,12 @@ use crate::recording::test::Circumstances;
 
 /// The differences that do not count, given what a test has done so far.
 pub(crate) struct Allowances<'a> {
-    /// The reason why missing work is acceptable.
-    pub(crate) excuse: Option<String>,
+    pub(crate) set_aside: Option<SetAside>,
+    /// Whether the work of the messages that are set aside may be missing. That holds at first, because more
+    /// waiting would not bring it. The judge then checks whether the fault permits it.
+    pub(crate) excuses_set_aside: bool,
+    /// The number of the follow-up message, once it is submitted. No fault has made it impossible.
+    follow_up: Option<u32>,
     /// The requests that may be repeated, each once.
     pub(crate) repeats: Vec<&'a FlowCall>,
     /// What the job has done, if the fault keeps it from succeeding.
@@ -39,13 +44,26 @@ impl Allowances<'_> {
     /// Those are allowed for a doomed job only if it has recorded its failure.
     pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
         drop_repeats(comparison, &self.repeats);
+        let is_owed = |difference: &&Difference| {
+            difference.kind == DifferenceKind::Missing
+                && self
+                    .follow_up
+                    .is_some_and(|number| messages_in(difference) == [number])
+        };
+        let owed = comparison
+            .differences
+            .iter()
+            .filter(is_owed)
+            .cloned()
+            .collect();
         let is_handled = self
             .doomed
             .as_ref()
             .is_none_or(|job| job.excuse(comparison));
-        if self.excuse.is_some() {
+        if self.set_aside.is_some() && self.excuses_set_aside {
             keep_only_duplicates(comparison);
         }
+        add_missing(comparison, owed);
         if self.is_queued_hold {
             keep_overwrites(&mut comparison.differences, self.held_write.as_ref());
         }
@@ -56,10 +74,21 @@ impl Allowances<'_> {
     }
 }
 
+/// Adds those of `owed` that `comparison` does not have yet.
+pub(super) fn add_missing(comparison: &mut Comparison, mut owed: Vec<Difference>) {
+    let differences = &mut comparison.differences;
+    owed.retain(|owed| {
+        let mut known = differences.iter();
+        !known.any(|known| known.address == owed.address && known.record == owed.record)
+    });
+    differences.append(&mut owed);
+}
+
 /// Collects the facts that can excuse a difference from the fault-free runs, such as a repeat
 /// that `delivery: at-least-once` allows.
 pub(super) fn collect<'a>(
     judge: &Judge<'a>,
+    state: &State,
     circumstances: &Circumstances,
     course: Course<'_>,
 ) -> Allowances<'a> {
@@ -88,7 +117,11 @@ pub(super) fn collect<'a>(
         .test
         .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
     Allowances {
-        excuse: excuse(judge, circumstances),
+        set_aside: set_aside(judge, state, circumstances),
+        excuses_set_aside: true,
+        follow_up: circumstances
+            .followed_up
+            .map(|_| judge.workload.load.messages + 1),
         repeats: allowed_repeats(judge, &circumstances.hit_counts, calls),
         doomed,
         is_queued_hold: race.is_some_and(|(point, other)| {
@@ -103,21 +136,6 @@ pub(super) fn collect<'a>(
             .filter(|test| test.fault == FaultKind::Reordered)
             .and_then(|test| Some(&judge.flow.target(test)?.call)),
     }
-}
-
-/// Returns the reason why the system was allowed to give up on a message.
-fn excuse(judge: &Judge<'_>, circumstances: &Circumstances) -> Option<String> {
-    let allowed = &judge.manifest().explore.allowed;
-    let mut terminals = circumstances.terminals.iter();
-    if let Some((message, state)) = terminals.find(|(_, state)| allowed.contains(state)) {
-        return Some(format!("{message} ended as `{state}`"));
-    }
-    // A dead-letter queue is no excuse after a fault that a single retry would get past.
-    let queue = circumstances.dead_letters.as_ref();
-    let queue = queue.filter(|_| judge.test.is_some_and(TestCase::is_persistent))?;
-    Some(format!(
-        "a message moved to the dead-letter queue `{queue}`"
-    ))
 }
 
 /// Returns the requests that `delivery: at-least-once` allows the system to repeat, once for

@@ -194,10 +194,16 @@ pub fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
             | ReasonId::FaultIncomplete
             | ReasonId::Deadlock
             | ReasonId::Evicted
+            | ReasonId::StaysPending
+            | ReasonId::KeyChanged
             | ReasonId::UniqueViolation => {
                 return None;
             }
             ReasonId::NotReached if outcome.mark.is_failure() => return None,
+            ReasonId::SetAside | ReasonId::SharedFate if !outcome.differences.is_empty() => {
+                return None;
+            }
+            ReasonId::SetAside | ReasonId::SharedFate => Mark::Lost,
             ReasonId::Rule(_) => Mark::WrongState,
             _ => Mark::Stuck,
         };

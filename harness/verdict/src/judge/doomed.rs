@@ -11,16 +11,17 @@ use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::ids::CallId;
 use rehearsal_core::normalized::{NormalizedCall, Signature, StatementFacts, Verb};
 use rehearsal_core::state::StoreKind;
+use serde_json::Value;
 
 use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
 use crate::judge::classify::keep_only_duplicates;
 use crate::model::effects::updates;
-use crate::model::flow::may_name;
+use crate::model::flow::{Flow, may_name};
 use crate::model::outcome::{MarkReason, ReasonId};
 
 /// What a job that cannot succeed has done.
 pub(crate) enum Doomed {
-    /// One of its calls has failed for good.
+    /// One of its calls has failed for good, or kills it at every attempt.
     PermanentError {
         /// The differences from the fault-free runs just before the first error.
         at_error: Vec<Difference>,
@@ -199,6 +200,32 @@ impl Doomed {
             });
         }
         false
+    }
+
+    /// Returns the statuses that the submission in `flow` writes, and that are not final in `comparison`. It is
+    /// empty if the system has recorded the failure in any place but a queue.
+    pub(crate) fn pending_statuses(&self, flow: &Flow, comparison: Comparison) -> Vec<Difference> {
+        let mut differences = comparison.differences;
+        differences.retain(|difference| difference.store_kind != StoreKind::Queue);
+        if differences
+            .iter()
+            .any(|difference| self.is_record(difference))
+        {
+            return Vec::new();
+        }
+        let submission = || {
+            flow.calls
+                .iter()
+                .take_while(|call| !call.kind.is_delivery())
+        };
+        differences.retain_mut(|difference| {
+            difference.changes.retain(|change| {
+                matches!(change.expected, Expectation::Value(Value::String(_)))
+                    && matches!(change.actual, Some(Value::String(_)))
+            });
+            !difference.changes.is_empty() && submission().any(|call| call.writes(difference))
+        });
+        differences
     }
 
     /// Returns whether `difference` is something that only the handling of the error has written.

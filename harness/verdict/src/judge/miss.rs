@@ -40,6 +40,11 @@ impl Run<'_> {
     /// Returns `None` if the faults have had their full effect.
     pub(super) fn miss(&self) -> Option<Miss> {
         match self.hits {
+            [None, ..] if self.test.load().victim.is_some() && self.has_made_call() => {
+                return Some(Miss::Impossible(
+                    "the call does not show which of the five messages it is for",
+                ));
+            }
             [None, ..] if self.test.messages > 1 && self.has_fewer_occurrences() => {
                 return Some(Miss::Optional(
                     "the messages were done in fewer of these calls than in the control runs",
@@ -66,7 +71,7 @@ impl Run<'_> {
                 Miss::Impossible("the job has no lease that can end at this call")
             }
             Shortfall::NoClock(_) => Miss::Impossible(
-                "a fault of five minutes needs skipped time, and the system does not follow the clock",
+                "a fault of minutes needs skipped time, and the system does not follow the clock",
             ),
             Shortfall::NoTakeover(_) if self.has_locked_its_job() => {
                 Miss::Impossible("the job's open transaction keeps other instances from its row")
@@ -96,8 +101,12 @@ impl Run<'_> {
     /// Returns whether the process has made the call, but not as often as the test needs. Timing decides how many
     /// messages one poll or one batch gets.
     fn has_fewer_occurrences(&self) -> bool {
-        let point = self.test.site.crash_point().filter(|point| point.nth > 1);
-        point.is_some_and(|point| {
+        let point = self.test.site.crash_point();
+        point.is_some_and(|point| point.nth > 1) && self.has_made_call()
+    }
+
+    fn has_made_call(&self) -> bool {
+        self.test.site.crash_point().is_some_and(|point| {
             self.calls.iter().any(|answered| {
                 answered.call.incarnation.role == point.process
                     && point.call.covers(&answered.call.normalized)

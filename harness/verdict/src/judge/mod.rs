@@ -10,6 +10,7 @@ pub mod compact;
 pub mod confirm;
 pub mod damage;
 pub(crate) mod doomed;
+pub mod fates;
 mod miss;
 pub mod outcome;
 pub mod retry;

@@ -93,6 +93,9 @@ pub fn of_judgment(
         is_untouched: result.comparison.is_untouched,
         differences: result.comparison.differences,
         second_chance: result.second_chance,
+        fates: result.fates,
+        hits: result.hits,
+        outlasted: result.outlasted,
         notes,
         follow_up: result.follow_up,
         recovery: result.recovery.filter(|_| has_passed),
@@ -165,11 +168,23 @@ fn next_faults(behavior: &Behavior, test: &TestCase, recovery: &Trace) -> Vec<(b
     }
 }
 
-/// Returns the outcome of a race test whose serial runs ended with `error`.
+/// Returns the outcome of a test with several messages whose serial runs ended with `error`.
 pub fn without_controls(test: &TestCase, error: &JudgeError) -> Outcome {
     let outcome = Outcome::error(test, error);
     if error.is_harness_error() {
         return outcome;
+    }
+    // A system may have room for only a few messages, which says nothing against it.
+    if !test.load().is_race {
+        let reason = format!(
+            "a control run with {} messages did not pass: {error}",
+            test.messages
+        );
+        return Outcome {
+            mark: Mark::Unreached,
+            reasons: vec![MarkReason::new(ReasonId::NotReached, reason)],
+            ..outcome
+        };
     }
     let reason = format!("a control run with a second message did not pass: {error}");
     Outcome {

@@ -44,7 +44,8 @@ impl Retry {
         }
         let mut notes = result.comparison.notes.iter();
         let has_leftover_key = notes.any(|note| note.kind == DifferenceKind::Unexpected);
-        let has_survived_kill = mark == Mark::Survived && test.fault.stops_process() && !test.every;
+        let has_survived_kill =
+            mark == Mark::Survived && test.fault.stops_process() && !test.is_persistent();
         (has_survived_kill && has_leftover_key && !run.forces_follow_up && test.then.is_none())
             .then_some(Self::FollowUp)
     }

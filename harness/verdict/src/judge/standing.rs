@@ -7,7 +7,7 @@ use rehearsal_core::text::short_list;
 
 use crate::behavior::workload::Workload;
 use crate::compare::{Comparison, Difference, Direction, Expected, State};
-use crate::judge::allowances::Allowances;
+use crate::judge::allowances::{Allowances, add_missing};
 use crate::judge::classify::drop_repeats;
 use crate::judge::doomed::Doomed;
 use crate::model::conflict::keep_overwrites;
@@ -55,6 +55,12 @@ impl<'a> Standing<'a> {
     /// Also accepts the `alternative` state.
     pub(super) fn accept(&mut self, alternative: &'a Expected) {
         self.alternative = Some(alternative);
+        self.comparison.take();
+    }
+
+    /// Counts the missing work of the messages that are set aside.
+    pub(super) fn count_set_aside(&mut self) {
+        self.allowances.excuses_set_aside = false;
         self.comparison.take();
     }
 
@@ -136,6 +142,7 @@ impl<'a> Standing<'a> {
         }
         comparison.expiry.take_if(|_| self.only_holds_calls);
         self.allowances.apply(&mut comparison);
+        add_missing(&mut comparison, self.workload.owed(state));
         comparison
     }
 
@@ -179,10 +186,15 @@ impl<'a> Standing<'a> {
         // `apply` below drops the repeats too, so this uses a copy. Each is allowed only once.
         let has_repeat = drop_repeats(&mut all.clone(), &self.allowances.repeats);
         let litter = &self.compare().litter;
+        let set_aside = self
+            .allowances
+            .set_aside
+            .as_ref()
+            .filter(|_| self.allowances.excuses_set_aside);
         let notes = [
             (!litter.is_empty()).then(|| format!("temporary files are left: {}", short_list(litter))),
             list(&self.compare().notes).map(|keys| format!("keys that expire differ: {keys}")),
-            self.allowances.excuse.as_ref().map(|excuse| format!("{excuse}, so only duplicates were checked")),
+            set_aside.map(|set_aside| format!("{}, so its own work was only checked for duplicates", set_aside.place)),
             has_repeat.then(|| "a request was repeated, which `delivery: at-least-once` allows".to_owned()),
             list(&self.allowances.apply(&mut all)).map(|traces| format!("the work was done, and only the error path also wrote to {traces}")),
             self.allowances.is_queued_hold.then(|| "for a job that waits in its queue, only overwritten columns and unfinished work were checked".to_owned()),

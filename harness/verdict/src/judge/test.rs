@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use rehearsal_checker::check::Rule;
 use rehearsal_core::duration::describe;
 use rehearsal_core::evidence::{AnsweredCall, Conflict, Moment};
 use rehearsal_core::text::short_list;
@@ -15,10 +16,12 @@ use crate::judge::allowances;
 use crate::judge::classify::{Assessment, Observation};
 use crate::judge::confirm::Shortcut;
 use crate::judge::doomed::excuse_missing_terminal_state;
+use crate::judge::fates;
 use crate::judge::miss::{self, Miss};
 use crate::judge::second_chance::{self, Schedule};
 use crate::judge::standing::Standing;
 use crate::model::error::JudgeError;
+use crate::model::fate::Fate;
 use crate::model::fault_kind::{FaultClass, FaultKind};
 use crate::model::flow::{Event, Flow};
 use crate::model::mark::Mark;
@@ -62,6 +65,10 @@ pub struct Judgment {
     /// Whether every fault was triggered.
     pub(crate) is_reached: bool,
     pub(crate) miss: Option<Miss>,
+    /// See the same fields of `Outcome`.
+    pub(crate) fates: Vec<Option<Fate>>,
+    pub(crate) hits: usize,
+    pub(crate) outlasted: Option<Duration>,
     pub(crate) follow_up: Option<FollowUp>,
     pub(crate) second_chance: Option<SecondChance>,
     /// The time from the first fault to the end of the work.
@@ -223,6 +230,13 @@ impl<'a> Judge<'a> {
         if self.test.is_some_and(|test| test.fault.dooms_job()) {
             excuse_missing_terminal_state(&mut check.violations, self.manifest().terminal.len());
         }
+        let limits = &self.manifest().limits;
+        if limits.visibility.is_none() {
+            // A long timeout only delays the recovery, which `limits.recovery` measures.
+            check
+                .violations
+                .retain(|violation| violation.id != ReasonId::Rule(Rule::VisibilityTooLong));
+        }
         result.assessment.add_check(&check, self.test.is_some());
         result
             .assessment
@@ -275,10 +289,15 @@ impl<'a> Judge<'a> {
         let routine = self.workload.routine();
         let generated = &self.behavior.baseline.generated_names;
         result.trace = Trace::new(calls, routine, generated, span);
+        if self.workload.load.victim.is_none() && fates::has_excess(self, &standings.recovered) {
+            standings.recovered.count_set_aside();
+            standings.follow_up = None;
+        }
         let mut comparison = standings.decisive().compare().clone();
         result.second_chance =
             self.judge_second_run(observed, &standings.recovered, &mut comparison)?;
         self.assess(observed, &standings, comparison, result);
+        self.assess_fates(observed, &standings, result);
         result.miss = self.test.and_then(|test| {
             let run = miss::Run {
                 manifest: self.manifest(),
@@ -468,7 +487,7 @@ impl<'a> Judge<'a> {
         settled: &'s Settled,
         course: Course<'_>,
     ) -> Standing<'s> {
-        let allowances = allowances::collect(self, &settled.circumstances, course);
+        let allowances = allowances::collect(self, &settled.state, &settled.circumstances, course);
         Standing::new(workload, settled, allowances, self.only_holds_calls())
     }
 
@@ -481,7 +500,8 @@ impl<'a> Judge<'a> {
         course: Course<'_>,
     ) -> Comparison {
         let mut comparison = workload.compare(state);
-        let traces = allowances::collect(self, circumstances, course).apply(&mut comparison);
+        let traces = allowances::collect(self, state, circumstances, course).apply(&mut comparison);
+        allowances::add_missing(&mut comparison, workload.owed(state));
         // Such a record may also be a retry that is due much later.
         comparison.differences.extend(traces);
         if self.only_holds_calls() {
@@ -493,9 +513,12 @@ impl<'a> Judge<'a> {
     /// Returns whether a process outlives the fault, so that it may be left unable to work
     /// (`dead-thread`).
     pub fn needs_follow_up(&self, is_forced: bool) -> bool {
-        // A race has a second message already.
+        // A race has a second message already, and a victim has two behind it.
         let test = self.test.filter(|test| {
-            !test.every && test.fault.class() != FaultClass::Race && !test.awaits_acknowledgment
+            !test.every
+                && test.fault.class() != FaultClass::Race
+                && !test.awaits_acknowledgment
+                && self.workload.load.victim.is_none()
         });
         test.is_some_and(|test| {
             // A second copy of a sample works on the same rows, and so shows little.
@@ -603,6 +626,31 @@ impl<'a> Judge<'a> {
         result.comparison = comparison;
     }
 
+    /// Adds what has become of each message, and the reasons that follow from it.
+    fn assess_fates(&self, observed: &Observed, standings: &Standings<'_>, result: &mut Judgment) {
+        let recovered = &standings.recovered;
+        let differences = &mut result.comparison.differences;
+        result.fates = fates::of_messages(self, observed, recovered, differences);
+        differences.extend(fates::assess(
+            self,
+            observed,
+            recovered,
+            &mut result.assessment,
+        ));
+        let hits = recovered.settled.circumstances.hit_counts.first();
+        result.hits = hits.copied().unwrap_or_default();
+        result.outlasted = observed.injected.outlasted;
+        if let Some([first, second]) = &observed.changed_keys
+            && result.comparison.has_request(DifferenceKind::Duplicate)
+        {
+            let text =
+                format!("the request had the idempotency key `{first}`, and its repeat `{second}`");
+            result
+                .assessment
+                .add(Mark::Duplicated, ReasonId::KeyChanged, text);
+        }
+    }
+
     /// Returns whether the test is an outage after which a worker has ignored a new message.
     fn has_not_resumed(&self, observed: &Observed, calls: &[AnsweredCall]) -> bool {
         if self.has_outage_in_job() {
@@ -629,9 +677,8 @@ impl<'a> Judge<'a> {
             .sum();
         let is_known = delay.is_zero() || !observed.has_hurried;
         let delay = match self.test {
-            Some(test) if matches!(test.fault, FaultKind::LongKill | FaultKind::Outage) => {
-                delay + DOWNTIME
-            }
+            Some(test) if test.fault == FaultKind::LongKill => delay + DOWNTIME,
+            Some(test) if test.fault == FaultKind::Outage => delay + self.manifest().limits.outage,
             _ => delay,
         };
         result.recovery = fault

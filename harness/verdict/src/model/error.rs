@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use rehearsal_core::duration::describe;
 use rehearsal_core::ids::RoleName;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::SEPARATOR;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compare::{Difference, ignore_hint};
 use crate::model::coverage::Gap;
+use crate::model::health::Overrun;
 use crate::model::jobs::SkippedSample;
 use crate::model::mark::Mark;
 
@@ -29,6 +31,13 @@ pub enum JudgeError {
     /// The job of this kind of message fails in the fault-free runs.
     #[error("even without faults, the job of a `{kind}` message seems to fail: {}", .signs.join("\n"))]
     JobFails { kind: String, signs: Vec<String> },
+    /// The job of this kind of message outlasts its lease in the fault-free runs.
+    #[error(
+        "even without faults, a `{kind}` message can be delivered again while its job is running\n\
+         cause: the lease is shorter than the work: the visibility timeout on `{}` ends after {}, and the job takes {}",
+        .overrun.dependency, describe(.overrun.lease), describe(.overrun.work)
+    )]
+    LeaseTooShort { kind: String, overrun: Overrun },
     /// This kind of message changes nothing, although another kind does.
     #[error("even without faults, a `{0}` message changes nothing that is compared")]
     NoEffect(String),
@@ -40,6 +49,12 @@ pub enum JudgeError {
     UnknownIgnore {
         name: String,
         /// The closest known name.
+        nearest: Option<String>,
+    },
+    /// `explore.set_aside` contains an unknown name.
+    #[error("`explore.set_aside` contains `{name}`, which is not a known table, key or queue{}", .nearest.as_ref().map_or_default(|nearest| format!("; did you mean `{nearest}`?")))]
+    UnknownSetAside {
+        name: String,
         nearest: Option<String>,
     },
     /// An entry of `explore.periodic` names nothing that is submitted.
@@ -111,8 +126,10 @@ impl JudgeError {
     pub fn exit(&self) -> Exit {
         match self {
             Self::FailsWithoutFaults { mark, .. } => mark.exit(),
+            Self::LeaseTooShort { .. } => Exit::Failed,
             Self::UnknownJob { .. }
             | Self::UnknownIgnore { .. }
+            | Self::UnknownSetAside { .. }
             | Self::UnknownPeriodic { .. }
             | Self::UnknownProcess { .. }
             | Self::UnknownPoint(_) => Exit::Invalid,
@@ -151,6 +168,12 @@ impl JudgeError {
                 return Some(format!(
                     "make the job succeed, because each test is compared with this run; if the error \
                      is intended, add `explore: {{ may_fail: [{kind}] }}` to the manifest"
+                ));
+            }
+            Self::LeaseTooShort { kind, .. } => {
+                return Some(format!(
+                    "extend the lease while the job runs, or make it longer than the slowest job; if a second \
+                     delivery is harmless, add `explore: {{ may_fail: [{kind}] }}` to the manifest"
                 ));
             }
             Self::NoEffect(kind) => {

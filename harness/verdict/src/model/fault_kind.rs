@@ -5,14 +5,16 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::guarantee::Guarantee;
+
 /// The table of faults, in the order in which reports list them.
 ///
-/// A row has the fault's help, variant, name, family, [class](FaultClass) and [traits](Trait). The
+/// A row has the fault's help, variant, name, family, [guarantee](Guarantee) and [traits](Trait). The
 /// family is a module in `verdict/src/fault`, and one in `explore/src/inject`. Each defines a unit struct
 /// with the variant's name, and `faults!(select kind)` returns a reference to that of the calling crate.
 #[macro_export]
 macro_rules! faults {
-    (@define [] $($(#[doc = $help:literal])+ $variant:ident $name:literal $family:ident $class:ident [$($trait:ident),*];)+) => {
+    (@define [] $($(#[doc = $help:literal])+ $variant:ident $name:literal $family:ident $guarantee:ident [$($trait:ident),*];)+) => {
         /// A value of `--fault`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum FaultKind {
@@ -23,11 +25,11 @@ macro_rules! faults {
             kind: FaultKind::$variant,
             name: $name,
             help: concat!($($help),+),
-            class: FaultClass::$class,
+            guarantee: Guarantee::$guarantee,
             traits: &[$(Trait::$trait),*],
         },)+];
     };
-    (@select [$kind:expr] $($(#[doc = $help:literal])+ $variant:ident $name:literal $family:ident $class:ident $traits:tt;)+) => {
+    (@select [$kind:expr] $($(#[doc = $help:literal])+ $variant:ident $name:literal $family:ident $guarantee:ident $traits:tt;)+) => {
         match $kind {
             $($crate::FaultKind::$variant => &$family::$variant,)+
         }
@@ -37,7 +39,7 @@ macro_rules! faults {
         Kill "kill" crash Crash [Default, StopsProcess, Instant];
         /// The process gets SIGTERM during a slow call. It gets SIGKILL if it does not exit within
         /// `stop_within` after that call.
-        Terminate "terminate" crash Crash [StopsProcess, Instant];
+        Terminate "terminate" crash Shutdown [StopsProcess, Instant];
         /// The connection drops before the call arrives.
         LostRequest "lost-request" error Error [FailsCall, Instant];
         /// The call takes effect, but the connection drops before the reply arrives. The client's own retry
@@ -63,10 +65,10 @@ macro_rules! faults {
         /// within 11 minutes if that is longer and time can be skipped.
         Hang "hang" error Hang [Default, FailsCall];
         /// A request or an `insert` fails on every attempt, with HTTP 400, SMTP 550 or SQLSTATE 23514.
-        PermanentError "permanent-error" doom Error [Default, FailsCall, HitsRetries, DoomsJob];
+        PermanentError "permanent-error" doom BadAmongGood [Default, FailsCall, HitsRetries, DoomsJob];
         /// A top-level field of a queue message is missing or has another type. Fields with the message's key
         /// are kept.
-        BadMessage "bad-message" doom Error [DoomsJob];
+        BadMessage "bad-message" doom BadAmongGood [DoomsJob];
         /// Only the child process that makes the call gets SIGKILL, as when it runs out of memory. The test has
         /// two messages, so that it also hits a reused child.
         KillChild "kill-child" crash Crash [KillsChild];
@@ -77,13 +79,27 @@ macro_rules! faults {
         /// Two kinds of message on one queue update the same column, and the one that `messages.kinds` lists
         /// later is delivered first. FIFO queues and Kafka are left out.
         Reordered "reordered" race Race [Default, SystemWide];
-        /// A dependency refuses connections for five skipped minutes, from a job's first call to it. That job
-        /// must finish or reach a dead-letter queue, and the next one must run. If no job calls a database or a
-        /// broker, its outage hits the idle system. A process that exits restarts when the dependency returns.
-        Outage "outage" downtime Error [Default, FailsCall, SystemWide];
+        /// A dependency refuses connections for `limits.outage`, from a job's first call to it, with three jobs
+        /// waiting. If no job calls a database or a broker, its outage hits the idle system. A process that
+        /// exits restarts when the dependency returns.
+        Outage "outage" downtime Outage [Default, FailsCall, SystemWide];
         /// A worker gets SIGKILL just before it finishes its job, and restarts after five skipped minutes. The
         /// test uses the first kind of message that the worker gets.
         LongKill "long-kill" downtime Crash [Default, StopsProcess, SystemWide];
+        /// An HTTP service answers 429 with `Retry-After: 1`.
+        RateLimited "rate-limited" error Error [Default, FailsCall, OncePerCall];
+        /// An SQS batch succeeds, but its reply lists the last entry as failed.
+        PartialBatch "partial-batch" error Error [Default, FailsCall, OncePerCall];
+        /// A mail server refuses every recipient with 550, at `RCPT TO`.
+        RefusedRecipient "permanent-error-recipient" doom BadAmongGood [Default, FailsCall, HitsRetries, DoomsJob, OncePerCall];
+        /// Five messages wait at once, and a service refuses the third for good. Each queue gets one test.
+        RefusedAmongGood "permanent-error-among-good" doom BadAmongGood [Default, FailsCall, HitsRetries, DoomsJob, HasVictim, SystemWide];
+        /// Five messages wait at once. At every attempt, the third kills the process or the child that runs it,
+        /// before its first request or else before its last write. Each queue gets one test.
+        Poison "poison" doom Poison [Default, StopsProcess, HitsRetries, DoomsJob, HasVictim, SystemWide];
+        /// A worker with three jobs waiting gets SIGTERM while it waits for the reply to its first request, or else
+        /// to its last write. It gets SIGKILL after `stop_within`. Each worker gets one test.
+        Shutdown "shutdown" crash Shutdown [Default, StopsProcess, SystemWide];
     }};
 }
 
@@ -93,7 +109,7 @@ struct Row {
     kind: FaultKind,
     name: &'static str,
     help: &'static str,
-    class: FaultClass,
+    guarantee: Guarantee,
     traits: &'static [Trait],
 }
 
@@ -109,6 +125,8 @@ enum Trait {
     DoomsJob,
     Instant,
     SystemWide,
+    OncePerCall,
+    HasVictim,
 }
 
 /// What a fault means to a job. A fix usually covers a whole class, and timing can decide which of its
@@ -205,8 +223,57 @@ impl FaultKind {
         self.row().help.trim_start()
     }
 
+    /// Returns the guarantee that the tests of this fault check.
+    pub fn guarantee(self) -> Guarantee {
+        self.row().guarantee
+    }
+
     pub fn class(self) -> FaultClass {
-        self.row().class
+        match self.guarantee() {
+            Guarantee::Crash | Guarantee::Poison | Guarantee::Shutdown => FaultClass::Crash,
+            Guarantee::Error
+            | Guarantee::BadAmongGood
+            | Guarantee::Outage
+            | Guarantee::UnknownOutcome => FaultClass::Error,
+            Guarantee::Repeat | Guarantee::Lease => FaultClass::Repeat,
+            Guarantee::Race => FaultClass::Race,
+            Guarantee::Hang => FaultClass::Hang,
+        }
+    }
+
+    /// Returns the default faults that `guarantee` needs.
+    pub fn needed_by(guarantee: Guarantee) -> Vec<Self> {
+        match guarantee {
+            Guarantee::UnknownOutcome => vec![Self::Kill, Self::LostReply],
+            // The control runs decide this one, and a run needs at least one test.
+            Guarantee::Lease => vec![Self::Redelivered],
+            _ => Self::defaults(false)
+                .filter(|fault| fault.guarantee() == guarantee)
+                .collect(),
+        }
+    }
+
+    /// Returns the faults that a value of `--fault` selects. The name of a fault also selects the default faults
+    /// that extend that name, and takes precedence over the name of a guarantee.
+    ///
+    /// # Errors
+    /// If `name` is neither that of a fault nor that of a guarantee.
+    pub fn selected_by(name: &str) -> Result<Vec<Self>, String> {
+        let extends = |fault: &Self| fault.name().starts_with(&format!("{name}-"));
+        let mut guarantees = Guarantee::ALL.into_iter();
+        match name.parse::<Self>() {
+            Ok(fault) => Ok(Self::defaults(false)
+                .filter(extends)
+                .chain([fault])
+                .collect()),
+            Err(error) => guarantees
+                .find(|one| one.name() == name)
+                .map(Self::needed_by)
+                .ok_or_else(|| {
+                    let guarantees = Guarantee::ALL.map(Guarantee::name).join(", ");
+                    format!("{error}; or a guarantee: {guarantees}")
+                }),
+        }
     }
 
     /// Returns whether the fault stops the process. For such a fault, two crash points are
@@ -251,11 +318,23 @@ impl FaultKind {
         self.row().has(Trait::SystemWide)
     }
 
+    /// Returns whether the fault is tested only at the first round of a loop.
+    pub(crate) fn is_once_per_call(self) -> bool {
+        self.row().has(Trait::OncePerCall)
+    }
+
+    /// Returns whether the fault hits one message among five.
+    pub(crate) fn has_victim(self) -> bool {
+        self.row().has(Trait::HasVictim)
+    }
+
     /// Returns whether `faults` are the default ones, perhaps with some more. Adding a fault must not
     /// change where the others are injected, but `all` asks for every test.
     pub(crate) fn extend_default(faults: &[Self]) -> bool {
         let include = |wanted: &[Self]| {
-            let mut at_calls = wanted.iter().filter(|fault| !fault.is_system_wide());
+            let mut at_calls = wanted
+                .iter()
+                .filter(|fault| !fault.is_system_wide() && !fault.is_once_per_call());
             at_calls.all(|fault| faults.contains(fault))
         };
         include(&Self::DEFAULT) && !include(&Self::ALL)
@@ -317,6 +396,25 @@ mod tests {
             .parse::<FaultKind>()
             .expect_err("the name is misspelled");
         assert!(error.contains("one of: kill"), "{error}");
+    }
+
+    #[test]
+    fn a_name_selects_a_fault_with_its_extensions_or_a_guarantee() {
+        use FaultKind::{Kill, LongKill, PermanentError, Race, RefusedAmongGood, RefusedRecipient};
+        let selected = |name| FaultKind::selected_by(name).unwrap();
+        assert_eq!(selected("kill"), [Kill]);
+        assert_eq!(selected("race"), [Race]);
+        assert_eq!(selected("crash"), [Kill, LongKill]);
+        assert_eq!(
+            selected("permanent-error"),
+            [RefusedRecipient, RefusedAmongGood, PermanentError]
+        );
+        assert!(
+            Guarantee::ALL
+                .iter()
+                .all(|one| !selected(one.name()).is_empty())
+        );
+        assert!(FaultKind::selected_by("permanent").is_err());
     }
 
     #[test]

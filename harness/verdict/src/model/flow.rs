@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rehearsal_core::call::{PartitionUse, ReplyKind};
-use rehearsal_core::evidence::{AnsweredCall, Hit, Moment, interned};
+use rehearsal_core::evidence::{AnsweredCall, Hit, Moment, interned, is_default};
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName};
 use rehearsal_core::normalized::{NormalizedCall, Signature, SqlDetail, StatementFacts, Verb};
 use rehearsal_core::redact::redactor;
@@ -18,7 +19,7 @@ use rehearsal_manifest::{Dependency, Manifest, Submit};
 use serde::{Deserialize, Serialize};
 
 use crate::compare::Difference;
-use crate::model::fault_kind::FaultKind;
+use crate::model::fault_kind::{FaultClass, FaultKind};
 use crate::model::point::{CrashPoint, Phase, TestCase};
 use crate::model::routine::Routine;
 use crate::model::trace::Trace;
@@ -60,6 +61,9 @@ pub struct FlowCall {
     pub kind: CallKind,
     /// See [`AnsweredCall::is_awaited`].
     pub is_awaited: bool,
+    /// Whether the call contains an ID of its message.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub names_message: bool,
     /// Only people read this. It affects no verdict and no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
@@ -134,6 +138,9 @@ pub struct Flow {
     /// The request that submits the message, such as `POST /orders/{}`, with the process that gets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<(RoleName, String)>,
+    /// The manifest's `limits.outage`.
+    #[serde(default)]
+    pub outage: Duration,
 }
 
 /// One event of a test.
@@ -229,6 +236,7 @@ impl FlowCall {
             reply: answered.kind,
             kind: CallKind::of(answered, manifest),
             is_awaited: answered.is_awaited,
+            names_message: answered.call.names_message,
             source: None,
             job: answered.job.clone(),
             partition: answered.partition.clone(),
@@ -458,6 +466,7 @@ impl Flow {
         });
         Self {
             route: route_of(manifest.messages.submit_of(kind.as_deref())),
+            outage: manifest.limits.outage,
             kind,
             calls: name_jobs(defer_own_deliveries(
                 calls.into_iter().map(|(_, call)| call),
@@ -726,6 +735,29 @@ impl Flow {
             && !std::ptr::eq(target, request)
             && rest.first().is_some_and(|next| next.kind.is_request());
         (request.kind == CallKind::Request && !has_moved_on).then_some(request)
+    }
+
+    /// Returns whether the fault of `test` can keep the system from knowing if a request has taken effect, although
+    /// the service cannot recognize a repeat.
+    pub(crate) fn has_unknown_outcome(&self, test: &TestCase) -> bool {
+        let Some((position, target)) = self.position(test).zip(self.target(test)) else {
+            return false;
+        };
+        let effects = self.effects(test.site.owner());
+        let (done, rest) = effects.split_at(position);
+        let is_request = |call: &&FlowCall| call.kind == CallKind::Request;
+        let of_this_job = done.iter().rev();
+        let has_requested = of_this_job
+            .take_while(|call| !call.kind.is_delivery())
+            .any(is_request);
+        // A record that the request is about to be sent looks the same after a crash on either side of it.
+        let may_have_begun = match test.fault {
+            FaultKind::Rejected | FaultKind::Unavailable | FaultKind::RateLimited => false,
+            FaultKind::LostReply | FaultKind::Unanswered => target.kind == CallKind::Write,
+            fault => !fault.fails_call() || target.kind == CallKind::Request,
+        };
+        test.fault.class() != FaultClass::Race
+            && (has_requested || may_have_begun && rest.first().is_some_and(is_request))
     }
 
     /// Returns the name of `call` in backticks, with its number if its process has made such a call

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use regex::Regex;
 use rehearsal_core::evidence::AnsweredCall;
@@ -216,6 +217,19 @@ pub struct Symptoms {
     pub exceptions: Vec<StackTrace>,
     /// A dead-letter queue that has a message.
     pub dead_letters: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overrun: Option<Overrun>,
+}
+
+/// A job that has run for longer than its lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overrun {
+    /// The dependency of the queue.
+    pub dependency: String,
+    /// The time from the delivery to the end of its lease.
+    pub lease: Duration,
+    /// The time from the delivery to its acknowledgment.
+    pub work: Duration,
 }
 
 impl Symptoms {
@@ -270,7 +284,7 @@ mod tests {
     fn only_an_exception_of_both_runs_that_needs_a_message_is_the_jobs() {
         let run = |id| Symptoms {
             exceptions: find(&format!("Error: job {id}\n    at f (/a.js:3:9)")),
-            dead_letters: None,
+            ..Symptoms::default()
         };
         assert!(run(1).exception_of_job(&run(2), &[]).is_some());
         assert!(run(1).exception_of_job(&Symptoms::default(), &[]).is_none());

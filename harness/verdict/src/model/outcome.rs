@@ -10,6 +10,7 @@ use rehearsal_checker::check::{FindingKind, Rule};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::compare::{Difference, describe_all};
+use crate::model::fate::Fate;
 use crate::model::flow::Event;
 use crate::model::mark::Mark;
 use crate::model::point::TestCase;
@@ -26,6 +27,15 @@ pub struct Outcome {
     pub reasons: Vec<MarkReason>,
     /// The differences from the fault-free runs.
     pub differences: Vec<Difference>,
+    /// What has become of each message, from M1 on. An entry is `None` if the state does not tell.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fates: Vec<Option<Fate>>,
+    /// How often the first fault was injected. For a poison message, it is the number of attempts.
+    #[serde(default)]
+    pub hits: usize,
+    /// The time from the start of an outage until the system set a message aside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outlasted: Option<Duration>,
     /// Facts that limit what a pass means, but do not fail the test.
     pub notes: Vec<String>,
     /// The result of the follow-up message, if the test called for one.
@@ -149,11 +159,21 @@ pub enum ReasonId {
     UniqueViolation,
     /// A running consumer lost its partitions, because it was silent for too long.
     Evicted,
+    /// A message kills its worker at every attempt, and nothing ends that.
+    CrashLoop,
+    /// A message was set aside, although the fault has not made it impossible.
+    SetAside,
+    /// A message without a fault is not done, because another one was impossible.
+    SharedFate,
+    /// A message was set aside, but the status that its submission wrote does not show that.
+    StaysPending,
+    /// A request was repeated with another idempotency key.
+    KeyChanged,
 }
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 17] = [
+    const OWN: [Self; 22] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -171,6 +191,11 @@ impl ReasonId {
         Self::Deadlock,
         Self::UniqueViolation,
         Self::Evicted,
+        Self::CrashLoop,
+        Self::SetAside,
+        Self::SharedFate,
+        Self::StaysPending,
+        Self::KeyChanged,
     ];
 
     /// Returns the stable ID, such as `message-lost`.
@@ -195,6 +220,11 @@ impl ReasonId {
             Self::Deadlock => "deadlock",
             Self::UniqueViolation => "unique-violation",
             Self::Evicted => "evicted",
+            Self::CrashLoop => "crash-loop",
+            Self::SetAside => "set-aside",
+            Self::SharedFate => "shared-fate",
+            Self::StaysPending => "stays-pending",
+            Self::KeyChanged => "key-changed",
         }
     }
 
@@ -272,6 +302,9 @@ impl Outcome {
                 error.to_string(),
             )],
             differences: Vec::new(),
+            fates: Vec::new(),
+            hits: 0,
+            outlasted: None,
             notes: Vec::new(),
             follow_up: None,
             second_chance: None,

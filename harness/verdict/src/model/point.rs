@@ -83,9 +83,17 @@ pub struct Load {
     pub against: Option<String>,
     /// Whether the messages race, so that the system may refuse one of them.
     pub is_race: bool,
+    /// The number of the only message that the fault makes impossible, if it is one of several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub victim: Option<u32>,
 }
 
 impl Load {
+    /// The number of messages in a test with a victim.
+    pub(crate) const WITH_VICTIM: u32 = 5;
+    /// The victim has messages before it and behind it.
+    pub(crate) const VICTIM: u32 = 3;
+
     pub fn is_sample(&self) -> bool {
         self.kind
             .as_deref()
@@ -251,6 +259,8 @@ impl TestCase {
             against: self.against.clone(),
             is_race: (self.fault.class() == FaultClass::Race || self.awaits_acknowledgment)
                 && self.messages > 1,
+            victim: (self.fault.has_victim() && self.messages == Load::WITH_VICTIM)
+                .then_some(Load::VICTIM),
         }
     }
 

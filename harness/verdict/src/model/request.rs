@@ -25,6 +25,9 @@ pub struct Request {
     pub run: String,
     /// The number of messages that each test submits. `None` depends on the fault.
     pub messages: Option<u32>,
+    /// The number of messages that wait during an outage or a shutdown. The first recordings have one.
+    #[serde(default = "one_message")]
+    pub backlog: u32,
     /// The processes to test. Empty means all.
     pub processes: Vec<RoleName>,
     /// The job types or samples to test. Empty means all.
@@ -70,16 +73,24 @@ pub struct Request {
     pub directory: PathBuf,
 }
 
+fn one_message() -> u32 {
+    1
+}
+
 fn one_job() -> NonZeroUsize {
     NonZeroUsize::MIN
 }
 
 impl Request {
+    /// A system can tell an outage from a bad message only if several messages fail.
+    pub const BACKLOG: u32 = 3;
+
     /// Creates the request of a plain `rehearse explore` that runs one test at a time.
     pub fn new(run: String, directory: PathBuf) -> Self {
         Self {
             run,
             messages: None,
+            backlog: Self::BACKLOG,
             job_names: Vec::new(),
             processes: Vec::new(),
             fault_kinds: FaultKind::DEFAULT.into(),

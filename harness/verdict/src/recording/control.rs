@@ -76,7 +76,7 @@ pub struct FaultFree {
     pub state: State,
     /// The state after each of the [extra](Serial::extra) messages that the system has accepted.
     pub later: Vec<State>,
-    /// In the runs for a race: the state after the first message.
+    /// In the runs for a race or for a [victim](Load::victim): the state before the last message.
     pub earlier: Option<State>,
     /// The states that the system went through during [`Serial::age`].
     pub aged: Vec<State>,

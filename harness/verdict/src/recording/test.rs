@@ -112,6 +112,9 @@ pub struct Observed {
     pub is_blocked: bool,
     /// Whether any wait was fast.
     pub has_hurried: bool,
+    /// The two idempotency keys with which a service has got the same write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_keys: Option<[String; 2]>,
     /// The other fields are from before this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_run: Option<SecondRun>,
@@ -174,6 +177,22 @@ pub struct Injected {
     pub has_timed_out: bool,
     /// The state just before the caller got its first permanent error.
     pub state_at_error: Option<State>,
+    /// The evidence that a poison message would kill its worker for ever. The fault has then ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endless_loop: Option<EndlessLoop>,
+    /// The time from the start of an outage until a message was set aside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outlasted: Option<Duration>,
+}
+
+/// The evidence that a crash loop has no end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EndlessLoop {
+    /// Several attempts in a row have found the same durable state, so nothing counts them.
+    Uncounted,
+    /// There were more attempts than any common library allows.
+    Unlimited,
 }
 
 /// The client gave up on submitting a message.
@@ -223,8 +242,11 @@ pub struct Circumstances {
     pub hit_counts: Vec<usize>,
     /// The name of each message that has reached a terminal state, with the last such state.
     pub terminals: Vec<(String, String)>,
-    /// A dead-letter queue that has a message. It is looked up only if the fault persists.
+    /// A dead-letter queue that has a message. The first recordings name it only if the fault persists.
     pub dead_letters: Option<String>,
+    /// The number of messages in all dead-letter queues. The first recordings lack it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dead_letter_count: usize,
 }
 
 /// A wait in skipped time.

@@ -16,8 +16,7 @@ use crate::compare::{Comparison, Difference, DifferenceKind, Direction};
 /// How long a correct state is watched. The longest first retry delay of a common library is
 /// Celery's three minutes.
 pub const LATE: Duration = Duration::from_mins(5);
-/// How long `outage` and `long-kill` last. It outlasts the usual leases, and the attempts of a client that
-/// stops reconnecting.
+/// How long `long-kill` lasts. It outlasts the usual leases.
 pub const DOWNTIME: Duration = Duration::from_mins(5);
 
 /// How much time a deployment skips.
@@ -62,7 +61,7 @@ fn all_places(comparison: &Comparison) -> BTreeSet<Place> {
     comparison.differences.iter().flat_map(places).collect()
 }
 
-/// The differences that a fault-free run gets by waiting.
+/// The differences that a fault-free run gets by waiting, or by another order of its messages.
 #[derive(Debug, Default)]
 pub(crate) struct Drift(BTreeSet<Place>);
 
@@ -72,6 +71,24 @@ impl Drift {
             .flat_map(|comparison| all_places(&comparison))
             .collect();
         Self(&aged - &all_places(before))
+    }
+
+    /// Removes the differences that another order of the messages causes too. A record that is missing counts
+    /// as moved only if an unexpected one takes its place.
+    pub(crate) fn excuse_order(&self, differences: &mut Vec<Difference>) {
+        let has = |place: &Place| self.0.contains(place);
+        let count = |all: &[Difference], kind, address: &str| {
+            let same = all.iter();
+            same.filter(|other| other.kind == kind && other.address == address)
+                .count()
+        };
+        let all = differences.clone();
+        differences.retain(|difference| {
+            let [missing, unexpected] = [DifferenceKind::Missing, DifferenceKind::Unexpected]
+                .map(|kind| count(&all, kind, &difference.address));
+            let is_swap = difference.kind == DifferenceKind::Changed || missing == unexpected;
+            !(is_swap && places(difference).iter().all(has))
+        });
     }
 
     pub(crate) fn addresses(&self) -> BTreeSet<&String> {

@@ -9,7 +9,7 @@ use rehearsal_gherkin::{RunInfo, RunOptions};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Shard;
 use rehearsal_run::accepted::{read_json, write_json};
-use rehearsal_verdict::{FaultKind, JudgeError, Request};
+use rehearsal_verdict::{FaultKind, Guarantee, JudgeError, Request};
 use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
@@ -29,7 +29,7 @@ pub(super) struct ScopeArguments {
     /// Test only this job type or sample (can be repeated)
     #[arg(long, value_name = "NAME")]
     job: Vec<String>,
-    /// Number of messages to submit in each test [default: 1, or 3 for `terminate`]
+    /// Number of messages to submit in each test [default: 1, or as many as the fault needs]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     messages: Option<u32>,
     /// Number of faults per test: 1, or 2 to also test pairs of faults
@@ -45,8 +45,6 @@ pub(super) struct ScopeArguments {
     #[arg(long = "for", value_name = "TIME")]
     until: Option<String>,
     /// Whether to inject each fault once or on every attempt
-    ///
-    /// Use `every` to simulate a poison message.
     #[arg(long, value_name = "TIMES", default_value = "once")]
     times: Frequency,
     /// Test every call, and take no shortcuts
@@ -76,9 +74,11 @@ fn fault_help() -> String {
         faults.map(FaultKind::name).collect::<Vec<_>>().join(", ")
     };
     format!(
-        "Faults to inject, separated by commas\n\n`default` is {}. `all` adds {}.",
+        "Faults to inject, separated by commas\n\n`default` is {}. `all` adds {}. The name of a \
+         guarantee selects its default faults: {}.",
         names(true),
-        names(false)
+        names(false),
+        Guarantee::ALL.map(Guarantee::name).join(", ")
     )
 }
 
@@ -165,10 +165,10 @@ impl ScopeArguments {
                 fault_kinds.extend(FaultKind::defaults(self.is_every_time()));
                 continue;
             }
-            let fault: FaultKind = name.parse().map_err(|error| {
+            let selected = FaultKind::selected_by(name).map_err(|error| {
                 CommandError::invalid(miette::miette!("invalid value for `--fault`: {error}"))
             })?;
-            fault_kinds.push(fault);
+            fault_kinds.extend(selected);
         }
         fault_kinds.sort_unstable();
         fault_kinds.dedup();
@@ -231,6 +231,7 @@ pub(super) fn build_request(
     Ok(Request {
         run: run.id.to_string(),
         messages: scope.messages,
+        backlog: Request::BACKLOG,
         processes,
         fault_kinds,
         job_names: scope.job.clone(),

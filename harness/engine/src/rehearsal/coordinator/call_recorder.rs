@@ -56,13 +56,13 @@ impl CallRecorder {
         );
     }
 
-    /// Records a request, and returns the messages that it is known to belong to. If the request
-    /// polls a queue, the poll is recorded too.
+    /// Records a request, and returns the messages that it is known to belong to, with whether it has
+    /// their IDs. If the request polls a queue, the poll is recorded too.
     pub(super) fn record_call(
         &self,
         call: &Arc<Call>,
         normalized: &rehearsal_checker::history::Shared<NormalizedCall>,
-    ) -> BTreeSet<MessageName> {
+    ) -> (BTreeSet<MessageName>, bool) {
         let request = call.request.inner();
         request.register_sensitive(redactor());
         let summary = request.describe();
@@ -127,7 +127,7 @@ impl CallRecorder {
         }
         drop(state);
         self.shared.history().wake_watchers();
-        messages
+        (messages, has_id)
     }
 
     /// Returns the known messages of `call`, and how they were identified.

@@ -3,7 +3,7 @@
 //! If one call triggers several faults at the same moment, they are always applied in this order:
 //!
 //! ```text
-//! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ disposition of the call
+//! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ kill of the caller ─▶ disposition
 //! ```
 //!
 //! The *disposition* is what finally happens to the call: it is dropped, answered by the harness,
@@ -44,6 +44,14 @@ struct AwaitedJob {
     message: MessageName,
     /// Whether it is the held message, so that only a second delivery starts the job.
     is_own: bool,
+}
+
+/// The entries of a batch that a fault rejects.
+#[derive(Clone, Copy)]
+enum Entries<'m> {
+    /// Those of this message, or those of no known message.
+    Of(Option<&'m MessageName>),
+    Last,
 }
 
 /// Applies triggered faults to a call and its process.
@@ -87,6 +95,7 @@ impl FaultEffects {
         pending.add(grouped.holds.iter().map(|(fault, _)| *fault));
         pending.add(grouped.dispositions.iter().map(|entry| entry.fault));
         pending.add(grouped.child_kills.iter().copied());
+        pending.add(grouped.caller_kills.iter().copied());
         let mut kill_fault = self
             .signals
             .signal_all(call, grouped.signals, grouped.pending_kills)
@@ -133,12 +142,32 @@ impl FaultEffects {
         if self.shared.is_exiting(&call.caller) {
             return None;
         }
+        for fault in &grouped.caller_kills {
+            pending.remove(*fault);
+        }
+        if let Some(fault) = self.kill_caller(call, grouped.caller_kills).await {
+            return Some(Disposition::killed(fault));
+        }
         let mut disposition = None;
         for entry in grouped.dispositions {
             pending.remove(entry.fault);
             self.decide(call, entry, &mut disposition);
         }
         disposition
+    }
+
+    /// Applies [`Effect::KillCaller`]. Returns the first of `faults` if a process was killed.
+    async fn kill_caller(&self, call: &Call, faults: Vec<FaultId>) -> Option<FaultId> {
+        let first = *faults.first()?;
+        let process = call.caller.incarnation()?;
+        if self.is_from_child(call).await {
+            return self.children.kill_child(call, faults).await;
+        }
+        let guard = self
+            .signals
+            .prepare_kill(&mut self.shared.state(), process, first);
+        let signals = [(Signal::SIGKILL, faults)].into();
+        self.signals.signal_all(call, signals, vec![guard]).await
     }
 
     pub(super) async fn is_from_child(&self, call: &Call) -> bool {
@@ -308,8 +337,15 @@ impl FaultEffects {
                     Confirmation::Immediate("another fault dropped the call".to_owned());
                 return self.log.expect_confirmation(call, *fault, &confirmation);
             }
-            (Effect::RejectEntry(code), None | Some(RequestAction::ForwardWithBody(_))) => {
-                let decision = self.reject_entry(call, code, entry.message.as_ref());
+            (
+                Effect::RejectEntry(code) | Effect::RejectLastEntry(code),
+                None | Some(RequestAction::ForwardWithBody(_)),
+            ) => {
+                let selection = match effect {
+                    Effect::RejectLastEntry(_) => Entries::Last,
+                    _ => Entries::Of(entry.message.as_ref()),
+                };
+                let decision = self.reject_entry(call, code, selection);
                 decision.map(|decision| {
                     Injection::confirmed(decision, format!("rejected the batch entry with {code}"))
                 })
@@ -349,7 +385,7 @@ impl FaultEffects {
         }
     }
 
-    /// Returns the action that fails the entries of `message` in a batch request with `code`. They
+    /// Returns the action that fails the selected entries of a batch request with `code`. They
     /// are removed from the request, in addition to those that earlier faults have removed.
     /// `with_rejected_entries` later adds them to the reply. A queue call that is not a batch fails
     /// as a whole.
@@ -357,7 +393,7 @@ impl FaultEffects {
         &self,
         call: &Call,
         code: &str,
-        message: Option<&MessageName>,
+        selection: Entries<'_>,
     ) -> Result<RequestAction, String> {
         let Some(batch) = call.request.inner().batch() else {
             return Err("only queue calls have batch entries".to_owned());
@@ -372,11 +408,18 @@ impl FaultEffects {
         let mut state = self.shared.state();
         let mut rejected = state.interventions.rejected_entries(call.id);
         let mut keeps_any = false;
-        for entry in entries {
+        let count = entries.len();
+        for (index, entry) in entries.into_iter().enumerate() {
             if rejected.iter().any(|known| known.id == entry.id) {
                 continue;
             }
-            if state.correlator.messages_of(&entry.candidates).first() == message {
+            let is_selected = match selection {
+                Entries::Of(message) => {
+                    state.correlator.messages_of(&entry.candidates).first() == message
+                }
+                Entries::Last => index + 1 == count,
+            };
+            if is_selected {
                 let id = entry.id;
                 let code = code.to_owned();
                 rejected.push(RefusedEntry { id, code });
@@ -469,6 +512,7 @@ struct GroupedFaults {
     waits_for_handler: bool,
     pending_kills: Vec<PendingKill>,
     child_kills: Vec<FaultId>,
+    caller_kills: Vec<FaultId>,
     delays: Vec<(FaultId, Duration)>,
     pauses: Vec<(FaultId, Duration)>,
     holds: Vec<(FaultId, Option<HoldCondition>)>,
@@ -496,6 +540,7 @@ impl GroupedFaults {
                         .push(entry.fault);
                 }
                 Effect::KillChild => grouped.child_kills.push(entry.fault),
+                Effect::KillCaller => grouped.caller_kills.push(entry.fault),
                 Effect::Delay(delay) => grouped.delays.push((entry.fault, *delay)),
                 Effect::Pause(pause) => grouped.pauses.push((entry.fault, *pause)),
                 Effect::Hold(until) => grouped.holds.push((entry.fault, until.clone())),

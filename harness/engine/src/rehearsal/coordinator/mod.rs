@@ -680,8 +680,8 @@ impl Interceptor for Coordinator {
         let normalized = rehearsal_checker::history::Shared::from(
             call.normalize(self.0.shared.manifest(), self.0.shared.queues()),
         );
-        let messages = self.0.calls.record_call(&call, &normalized);
-        self.0.call_survey.record_call(&call, &normalized);
+        let (messages, has_id) = self.0.calls.record_call(&call, &normalized);
+        self.0.call_survey.record_call(&call, &normalized, has_id);
         self.0.call_recording.record_call(&call, &normalized);
         let coordinator = self.clone();
         // The caller sleeps while the harness decides, so the clock would skip to its timeout.
@@ -724,6 +724,10 @@ impl Interceptor for Coordinator {
     fn accepts_any_login(&self, dependency: &DependencyName) -> bool {
         let declared = self.manifest().dependencies.get(dependency);
         declared.is_some_and(|declared| !declared.addresses.is_empty())
+    }
+
+    fn awaits_recipient(&self, dependency: &DependencyName) -> bool {
+        self.0.shared.state().faults.refuses_recipients(dependency)
     }
 
     fn is_delayed(&self, call: &Call) -> bool {

@@ -171,7 +171,12 @@ impl Survey {
         hits.filter(|hit| hit.fault == fault).cloned().collect()
     }
 
-    pub(super) fn record_call(&self, call: &Call, normalized: &NormalizedCall) {
+    pub(super) fn record_call(
+        &self,
+        call: &Call,
+        normalized: &NormalizedCall,
+        names_message: bool,
+    ) {
         if let Some(incarnation) = self.surveyed_process(call)
             && let Some(entries) = self.entries().as_mut()
         {
@@ -181,6 +186,7 @@ impl Survey {
                 normalized: self.examiner().examine(call, normalized),
                 values: value_digests(call),
                 takes_permanent_lock: call.request.inner().takes_permanent_lock(),
+                names_message,
                 began: self.shared.time().now().into(),
             };
             let is_same = |first: &SurveyedCall| {

@@ -197,7 +197,9 @@ impl Triggers {
                 }
             }
             Target::Exact(normalized, kind) => {
-                (triggered, _) = self.trigger(call, HitPoint::Exact(&normalized, kind), side, None);
+                let hit_point = HitPoint::Exact(&normalized, kind);
+                let message = self.targeted_message(call);
+                (triggered, _) = self.trigger(call, hit_point, side, message.as_ref());
                 for it in &triggered {
                     self.survey.record_hit(it.fault, call);
                 }
@@ -212,6 +214,24 @@ impl Triggers {
             }
         }
         triggered
+    }
+
+    /// Returns a message that `call` belongs to, if an active fault names it.
+    fn targeted_message(&self, call: &Call) -> Option<MessageName> {
+        let named: Vec<MessageName> = {
+            let mut state = self.shared.state();
+            let faults = state.faults.waiting_for_hits();
+            let named = faults.flat_map(|armed| armed.fault.scope.messages.named().to_vec());
+            named.collect()
+        };
+        if named.is_empty() {
+            return None;
+        }
+        let mut own = self.messages.messages_of_call(call, None);
+        if own.is_empty() {
+            own.extend(self.shared.state().journal.sole_in_flight(&call.caller));
+        }
+        named.into_iter().find(|message| own.contains(message))
     }
 
     /// Triggers the faults once for each message in `correlation`, or once if it has no message.

@@ -54,6 +54,10 @@ impl Config for KafkaConfig {
             .any(|other| other.dead_letter.as_deref() == Some(queue))
     }
 
+    fn counts_deliveries(&self, _: &str) -> bool {
+        false
+    }
+
     fn is_unconsumed(&self, queue: &str) -> bool {
         self.queues.get(queue).is_some_and(|queue| queue.unconsumed)
     }

@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 
-use super::RedisQueue;
+use super::{KeyKind, RedisQueue};
 use crate::protocol::Config;
 
 /// The Redis-specific settings of a dependency.
@@ -20,6 +20,11 @@ impl Config for RedisConfig {
     fn is_dead_letter(&self, queue: &str) -> bool {
         let mut others = self.queues.values();
         others.any(|other| other.dead_letter.as_deref() == Some(queue))
+    }
+
+    fn counts_deliveries(&self, queue: &str) -> bool {
+        let config = self.queues.get(queue);
+        config.is_some_and(|config| matches!(config.kind, KeyKind::Stream { .. }))
     }
 
     fn is_unconsumed(&self, queue: &str) -> bool {

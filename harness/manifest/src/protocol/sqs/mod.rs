@@ -34,6 +34,10 @@ impl Protocol for Sqs {
         }
     }
 
+    fn entry_error(&self, action: &str) -> Option<&'static str> {
+        action.ends_with("Batch").then_some("InternalError")
+    }
+
     fn syntax(&self) -> ManifestSyntax {
         ManifestSyntax {
             provide_values: SERVER_PROVIDE_VALUES,
