@@ -317,6 +317,7 @@ mod tests {
             directory: PathBuf::new(),
             coverage: None,
             jobs: Vec::new(),
+            guarantees: Vec::new(),
             findings: Vec::new(),
         }
     }

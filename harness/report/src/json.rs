@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RunId;
 use rehearsal_run::{Exit, Origin};
-use rehearsal_verdict::JobReport;
+use rehearsal_verdict::{GuaranteeReport, JobReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
@@ -56,6 +56,8 @@ struct SummaryFile<'a> {
     findings: Option<&'a [FindingReport]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     jobs: Option<&'a [JobReport]>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    guarantees: &'a [GuaranteeReport],
     scenarios: Vec<SummaryEntry<'a>>,
 }
 
@@ -128,6 +130,7 @@ impl Json {
             evidence: result.map_or(&[], |result| &result.evidence),
             warnings: result.map_or(&[], |result| &result.warnings),
             coverage: result.and_then(|result| result.coverage.as_deref()),
+            guarantees: result.map_or(&[], |result| &result.guarantees),
             jobs: result
                 .map(|result| &*result.jobs)
                 .filter(|jobs| !jobs.is_empty()),

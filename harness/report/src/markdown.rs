@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rehearsal_core::escape::{html, markdown_block, markdown_line};
 use rehearsal_run::Exit;
+use rehearsal_verdict::GuaranteeReport;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts, scenario_hints};
 use crate::model::finding::FindingReport;
@@ -89,7 +90,8 @@ impl Markdown {
             let _ = writeln!(page, "And {} more.\n", failed.len() - MAX_LISTED);
         }
         warnings(&mut page, result);
-        if !result.findings.is_empty() {
+        guarantees(&mut page, &result.guarantees);
+        if !result.findings.is_empty() || !result.guarantees.is_empty() {
             page.push_str("### Coverage\n\n");
         }
         for fact in result.coverage.iter().flatten() {
@@ -193,6 +195,23 @@ fn with_code(text: &str) -> String {
         _ => format!("<code>{}</code>", markdown_line(part)),
     });
     parts.collect::<Vec<_>>().concat()
+}
+
+fn guarantees(page: &mut String, guarantees: &[GuaranteeReport]) {
+    if guarantees.is_empty() {
+        return;
+    }
+    page.push_str("### Guarantees\n\n| Guarantee | Result | Fact |\n|---|---|---|\n");
+    for guarantee in guarantees {
+        let GuaranteeReport {
+            name,
+            result,
+            fact,
+            is_selected: _,
+        } = guarantee;
+        let _ = writeln!(page, "| {name} | {result} | {} |", with_code(fact));
+    }
+    page.push('\n');
 }
 
 /// Appends the warnings of all scenarios.

@@ -9,7 +9,7 @@ use rehearsal_core::format::{self, NewerFormat};
 use rehearsal_core::ids::RunId;
 use rehearsal_core::redact::printable;
 use rehearsal_run::{Exit, Origin};
-use rehearsal_verdict::JobReport;
+use rehearsal_verdict::{GuaranteeReport, JobReport};
 use serde::Deserialize;
 
 use crate::model::finding::{Fact, FindingReport};
@@ -76,6 +76,8 @@ struct RecordedRun {
     findings: Vec<FindingReport>,
     #[serde(default)]
     jobs: Vec<JobReport>,
+    #[serde(default)]
+    guarantees: Vec<GuaranteeReport>,
     scenarios: Vec<RecordedScenario>,
 }
 
@@ -113,6 +115,15 @@ impl RecordedResults {
                 findings: _,
             } = job;
             never_ran.iter_mut().chain([name]).for_each(sanitize);
+        }
+        for guarantee in &mut result.guarantees {
+            let GuaranteeReport {
+                fact,
+                name: _,
+                result: _,
+                is_selected: _,
+            } = guarantee;
+            sanitize(fact);
         }
         let facts = result.coverage.iter_mut().flatten();
         facts.map(|fact| &mut fact.text).for_each(sanitize);
@@ -198,6 +209,7 @@ impl RecordedResults {
             coverage: summary.coverage,
             findings: summary.findings,
             jobs: summary.jobs,
+            guarantees: summary.guarantees,
             scenarios,
             duration: summary.duration,
             directory: directory.to_owned(),

@@ -182,6 +182,7 @@ impl RolledOut<'_> {
             evidence: Vec::new(),
             coverage: std::iter::once(answer).chain(self.facts()).collect(),
             jobs: Vec::new(),
+            guarantees: Vec::new(),
             tests: tests.collect(),
             findings,
         }

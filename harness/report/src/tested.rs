@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_run::Exit;
-use rehearsal_verdict::JobReport;
+use rehearsal_verdict::{GuaranteeReport, JobReport};
 
 use crate::model::event::RunResult;
 use crate::model::finding::{Fact, FindingReport};
@@ -37,6 +37,7 @@ pub struct Tested {
     /// Their `tests` are indexes into `tests`.
     pub(crate) findings: Vec<FindingReport>,
     pub(crate) jobs: Vec<JobReport>,
+    pub(crate) guarantees: Vec<GuaranteeReport>,
     pub(crate) tests: Vec<TestResult>,
 }
 
@@ -60,6 +61,7 @@ impl Tested {
             coverage: Vec::new(),
             findings: Vec::new(),
             jobs: Vec::new(),
+            guarantees: Vec::new(),
             tests: Vec::new(),
         }
     }
@@ -80,6 +82,7 @@ impl Tested {
             coverage,
             findings,
             jobs,
+            guarantees,
             tests,
         } = self;
         problems.extend(evidence);
@@ -122,6 +125,7 @@ impl Tested {
             coverage: Some(coverage),
             findings,
             jobs,
+            guarantees,
         };
         RecordedResults::new(run.clone(), result, rerun)
     }

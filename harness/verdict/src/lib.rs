@@ -39,6 +39,7 @@ mod fault;
 mod finding;
 #[cfg(test)]
 mod for_tests;
+mod guarantees;
 pub mod journal;
 pub mod judge;
 pub mod model;
@@ -55,6 +56,7 @@ pub use finding::diagram::{Diagram, DiagramEvent, EventKind};
 pub use finding::place::{Location, Place};
 pub use finding::warning::Warning;
 pub use finding::{Explanation, Finding, Severity, findings};
+pub use guarantees::{GuaranteeReport, GuaranteeResult};
 pub use journal::Journal;
 pub use judge::damage::{DamageKey, Damaged, Trigger, damage};
 pub use model::coverage::{Coverage, Gap, Obstacle};

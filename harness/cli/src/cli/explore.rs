@@ -26,7 +26,9 @@ use rehearsal_run::accepted::GateFiles;
 use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun, Status};
-use rehearsal_verdict::{Analysis, Effort, Journal, Mark, Outcome, Request, Severity, Summary};
+use rehearsal_verdict::{
+    Analysis, Effort, FaultKind, Journal, Mark, Outcome, Request, Severity, Summary, TestCase,
+};
 
 use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
@@ -602,14 +604,18 @@ fn describe_request(request: &Request, manifest: &Manifest) -> String {
         .iter()
         .map(|fault| fault.name())
         .collect();
+    let faults = if request.fault_kinds == FaultKind::DEFAULT {
+        "the default faults".to_owned()
+    } else {
+        format!("fault {}", fault_names.join(", "))
+    };
     let messages = request
         .messages
         .map(|count| plural(count, "message") + ", ");
     format!(
-        "exploring {}: {}fault {}, {} in parallel, seed {}\n",
+        "exploring {}: {}{faults}, {} in parallel, seed {}\n",
         manifest.name,
         messages.unwrap_or_default(),
-        fault_names.join(", "),
         request.jobs,
         request.seed,
     )

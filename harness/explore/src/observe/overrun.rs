@@ -7,7 +7,7 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::evidence::Moment;
 use rehearsal_core::ids::{CallId, DependencyName};
 use rehearsal_manifest::protocol::ReceiveMode;
-use rehearsal_verdict::model::health::Overrun;
+use rehearsal_verdict::model::health::{Overrun, Symptoms};
 
 use crate::system::deployment::Deployment;
 
@@ -23,8 +23,8 @@ struct Lease<'e> {
     ends: Option<Moment>,
 }
 
-/// Returns the first job that has acknowledged its message after its lease had ended.
-pub(super) fn find(deployment: &Deployment) -> Option<Overrun> {
+/// Adds the longest job to `symptoms`, and the first that has acknowledged its message after its lease had ended.
+pub(super) fn measure(deployment: &Deployment, symptoms: &mut Symptoms) {
     let rehearsal = deployment.rehearsal();
     let calls = deployment.calls();
     let times: HashMap<CallId, Moment> = calls
@@ -88,18 +88,19 @@ pub(super) fn find(deployment: &Deployment) -> Option<Overrun> {
             }
             Event::Released { receipt, .. } => _ = leases.remove(receipt.as_str()),
             Event::Deleted { call, receipt, .. } => {
-                if let Some((lease, now)) = leases.remove(receipt.as_str()).zip(times.get(call))
-                    && let Some(ends) = lease.ends.filter(|ends| *now > *ends + MARGIN)
-                {
-                    return Some(Overrun {
-                        dependency: lease.dependency.to_string(),
-                        lease: ends - lease.began,
-                        work: *now - lease.began,
-                    });
+                if let Some((lease, now)) = leases.remove(receipt.as_str()).zip(times.get(call)) {
+                    let work = *now - lease.began;
+                    symptoms.longest_job = symptoms.longest_job.max(Some(work));
+                    if let Some(ends) = lease.ends.filter(|ends| *now > *ends + MARGIN) {
+                        symptoms.overrun.get_or_insert(Overrun {
+                            dependency: lease.dependency.to_string(),
+                            lease: ends - lease.began,
+                            work,
+                        });
+                    }
                 }
             }
             _ => {}
         }
     }
-    None
 }

@@ -240,7 +240,7 @@ async fn submit(run: &Serial, deployment: &Deployment) -> Result<Unchecked, Rehe
         if index == 0 {
             symptoms.exceptions = deployment.exceptions();
             (symptoms.dead_letters, _) = deployment.dead_letters().await?;
-            symptoms.overrun = overrun::find(deployment);
+            overrun::measure(deployment, &mut symptoms);
             if run.load.is_race {
                 earlier = Some(deployment.state().await?);
             }

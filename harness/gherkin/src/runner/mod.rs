@@ -345,6 +345,7 @@ impl<'a> Dispatcher<'a> {
             directory: run.directory.clone(),
             coverage: None,
             jobs: Vec::new(),
+            guarantees: Vec::new(),
             findings: Vec::new(),
         };
         self.emit(&RunEvent::RunEnded {

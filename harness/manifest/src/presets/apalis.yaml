@@ -25,3 +25,7 @@ postgres:
   signs: [apalis.]
   # A worker counts as dead after ten heartbeats of 30 s, and the check comes with the next one.
   recovery: 6m
+  windows:
+    - shape: crash-loop
+      behavior: requeues the job of a dead worker without looking at `max_attempts`
+      fix: commit a count of starts before the work, and set the job aside above a limit

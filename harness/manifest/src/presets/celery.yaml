@@ -22,7 +22,14 @@ redis:
       shape: acknowledged-too-early
       after: [HDEL, ZREM, basic.ack, DeleteMessage]
       behavior: acknowledges a task before it runs, by default
-      fix: set `task_acks_late = True` and `task_reject_on_worker_lost = True`; a task can then run twice
+      fix: >-
+        set `task_acks_late = True` and `task_reject_on_worker_lost = True`; a task can then run twice, and
+        one that kills its process returns for ever, so also count its starts, as `ship_or_quarantine` does in
+        examples/libraries/python/shop.py
+    - &loop
+      shape: crash-loop
+      behavior: requeues a task whose process has died without counting that as a retry
+      fix: commit a count of starts before the work, as `ship_or_quarantine` does in examples/libraries/python/shop.py
     - shape: acknowledged-too-early
       after: [BRPOP]
       behavior: pops a task from Redis before it records the task as unacknowledged
@@ -33,9 +40,9 @@ amqp:
   queues:
     "{queue}": {}
   signs: [" celery"]
-  windows: [*early-ack]
+  windows: [*early-ack, *loop]
 sqs:
   job_name: *name
   queues:
     "{queue}": {}
-  windows: [*early-ack]
+  windows: [*early-ack, *loop]

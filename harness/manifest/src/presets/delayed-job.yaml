@@ -20,6 +20,11 @@ postgres:
       dead_letter: failed
     failed: { table: delayed_jobs, waiting: failed_at is not null }
   signs: [delayed_jobs]
+  windows:
+    - &loop
+      shape: crash-loop
+      behavior: counts only a raised error as an attempt, and has no limit for a job whose worker dies
+      fix: commit a count of starts before the work, and set the job aside above a limit
 mysql:
   job_name: *name
   queues:
@@ -35,3 +40,4 @@ mysql:
       dead_letter: failed
     failed: { table: delayed_jobs, waiting: failed_at is not null }
   signs: [delayed_jobs]
+  windows: [*loop]

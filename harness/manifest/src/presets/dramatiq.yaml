@@ -24,6 +24,11 @@ redis:
   bookkeeping: ["dramatiq:__heartbeats__", &metrics /tmp/dramatiq-prometheus]
   signs: ["EVAL dramatiq"]
   recovery: 1h
+  windows:
+    - &loop
+      shape: crash-loop
+      behavior: counts only a raised error as a retry, and has no limit for a message whose worker dies
+      fix: commit a count of starts before the work, as `ship_or_quarantine` does in examples/libraries/python/shop.py
 amqp:
   job_name: *name
   queues:
@@ -32,8 +37,10 @@ amqp:
     "{queue}-dead": { name: "{queue}.XQ" }
   bookkeeping: [*metrics]
   signs: [.DQ, -delayed]
+  windows: [*loop]
 sqs:
   job_name: *name
   queues:
     "{queue}": {}
   bookkeeping: [*metrics]
+  windows: [*loop]

@@ -38,3 +38,7 @@ postgres:
   signs: [good_job]
   # Workers poll every ten seconds.
   recovery: 10s
+  windows:
+    - shape: crash-loop
+      behavior: runs an interrupted job again without counting that as an error, by default
+      fix: include `GoodJob::ActiveJobExtensions::InterruptErrors`, and limit `GoodJob::InterruptError` with `retry_on`

@@ -135,7 +135,9 @@ struct Transport {
 #[serde(deny_unknown_fields)]
 pub struct KnownWindow {
     pub shape: Shape,
-    /// Texts of which at least one occurs in the normalized call that opens the window.
+    /// Texts of which at least one occurs in the normalized call that opens the window. Without any,
+    /// every call to the library's dependency can open it.
+    #[serde(default)]
     pub after: Vec<String>,
     /// What the library does, as the rest of a sentence that starts with its name.
     pub behavior: String,

@@ -45,6 +45,20 @@ shapes! {
     BlockedQueue "blocked-queue";
     /// A worker stays alive after an outage, but does no more work.
     NotResumed "not-resumed";
+    /// A message kills its worker at every attempt, and nothing limits the attempts.
+    CrashLoop "crash-loop";
+    /// Only an attempt that ends in an error is counted, so a crash never is.
+    CountedTooLate "counted-too-late";
+    /// Good messages fail because a bad one is beside them.
+    SharedFate "shared-fate";
+    /// A job that cannot succeed is dropped without a record.
+    FailureDropped "failure-dropped";
+    /// A message is a dead letter, but its status still says that it waits.
+    StaysPending "stays-pending";
+    /// A request is repeated with another idempotency key.
+    KeyChanges "key-changes";
+    /// A graceful shutdown loses work that a crash would not.
+    LostAtShutdown "lost-at-shutdown";
     /// Two actors read a value, and each writes back its own change.
     LostUpdate "lost-update";
     /// An actor acts on a condition that another one has changed.

@@ -1,6 +1,7 @@
 //! Reports an exploration.
 
 mod coverage;
+mod guarantees;
 mod rerun;
 mod section;
 mod table;
@@ -43,25 +44,32 @@ impl Explored<'_> {
         section::sections(&self.summary, &self.rerun, sql)
     }
 
-    /// Renders what follows the findings: three lines, or in full the tables and all that was compared.
+    /// Renders what follows the findings: the guarantees and three lines, or in full also the tables and all that was compared.
     pub fn ending(&self, effort: &Effort, sql: SqlDetail) -> String {
         let summary = &self.summary;
         if sql == SqlDetail::Short {
             let seconds = (effort.control_time + effort.duration).as_secs_f64();
             return format!(
-                "{} ({seconds:.0} s)\ncoverage: {}\n{}\n",
+                "{}{} ({seconds:.0} s)\ncoverage: {}\n{}\n",
+                self.guarantees(),
                 coverage::counts(summary),
                 coverage::coverage(summary),
                 terse::gaps(&coverage::omissions(summary))
             );
         }
         format!(
-            "{}\n{}time: control runs {:.2} s, tests {:.2} s\n",
+            "{}\n{}{}time: control runs {:.2} s, tests {:.2} s\n",
             self.tables(sql),
+            self.guarantees(),
             self.overview(effort.tested, effort.duration, sql),
             effort.control_time.as_secs_f64(),
             effort.duration.as_secs_f64(),
         )
+    }
+
+    /// Renders the table of guarantees.
+    pub fn guarantees(&self) -> String {
+        guarantees::table(&self.summary.guarantees())
     }
 
     /// Renders one table per process, with its crash points in call order.
@@ -142,6 +150,7 @@ impl Explored<'_> {
                 .collect(),
             findings: printed.collect(),
             jobs: summary.jobs(&findings),
+            guarantees: summary.guarantees(),
             tests: tests.collect(),
         }
     }

@@ -194,7 +194,7 @@ fn fix_of_owner(finding: &ReportedFinding<'_>) -> Option<String> {
         )),
         Owner::TradeOff { service } => Some(format!(
             "send an idempotency key and add `idempotency: {{ header: NAME }}` to the route; if `{service}` has \
-             none, accept a rare repeat with `delivery: at-least-once`"
+             none, set such a job aside for a person, or accept a rare repeat with `delivery: at-least-once`"
         )),
     }
 }

@@ -6,24 +6,27 @@ const MAX_WIDTH = 1100, MIN_LANE = 96;
 // The approximate width of a character of a label, in pixels. Text is not measured, because a
 // closed `details` element has no layout.
 const CHARACTER = 6.9;
-const FAULT_CLASSES = ["crashes", "errors", "repeats", "races", "hangs"];
-const SAFETY = { safe: ["passed", "✓"], unsafe: ["failed", "✗"], warning: ["warning", "~"], untested: ["muted", "·"] };
+const RESULTS = { holds: ["passed", "✓"], broken: ["failed", "✗"], "partly-tested": ["warning", "~"], "not-tested": ["muted", "·"] };
+
+function renderTable(id, headings, rows) {
+  const section = document.getElementById(id);
+  section.hidden = !rows.length;
+  const head = make("tr", {}, headings.map((name) => make("th", { scope: "col" }, name)));
+  const body = rows.map(([name, ...cells]) => make("tr", {}, make("th", { scope: "row" }, name), cells.map((cell) => make("td", {}, cell))));
+  section.append(make("div", { class: "grid" }, make("table", {}, make("thead", {}, head), make("tbody", {}, body))));
+}
+
+function renderGuarantees() {
+  renderTable("guarantees", ["guarantee", "result", "fact"], run.guarantees.map(({ name, result, fact }) => {
+    const [style, symbol] = RESULTS[result];
+    return [name, make("span", { class: `verdict ${style}` }, `${symbol} ${result.replace("-", " ")}`), withCode(fact)];
+  }));
+}
 
 function renderJobs() {
-  if (!run.jobs.length) return;
   const link = (index) => [make("a", { href: `#f${index}`, title: run.findings[index].title }, String(index + 1)), " "];
-  const cell = (job, name) => {
-    const [style, symbol] = SAFETY[job[name]];
-    return make("td", {}, make("span", { class: `verdict ${style}` }, `${symbol} ${job.partly_tested?.includes(name) ? "partly tested" : job[name]}`));
-  };
-  const rows = run.jobs.map((job) => make("tr", {},
-    make("th", { scope: "row" }, job.name),
-    job.never_ran ? make("td", { colspan: FAULT_CLASSES.length, class: "muted" }, withCode(`never ran: ${job.never_ran}`)) : FAULT_CLASSES.map((name) => cell(job, name)),
-    make("td", {}, job.findings.map(link))));
-  const headings = ["job", ...FAULT_CLASSES, "findings"].map((name) => make("th", { scope: "col" }, name));
-  const section = document.getElementById("jobs");
-  section.hidden = false;
-  section.append(make("div", { class: "grid" }, make("table", {}, make("thead", {}, make("tr", {}, headings)), make("tbody", {}, rows))));
+  const findings = (job) => (job.never_ran ? withCode(`never ran: ${job.never_ran}`) : job.findings.length ? job.findings.map(link) : "none");
+  renderTable("jobs", ["job", "findings"], run.jobs.map((job) => [job.name, findings(job)]));
 }
 
 // Returns a text such as "2 errors, 1 warning".

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_run::Exit;
-use rehearsal_verdict::JobReport;
+use rehearsal_verdict::{GuaranteeReport, JobReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts};
@@ -50,6 +50,7 @@ struct PageData<'a> {
     coverage: Option<&'a [Fact]>,
     findings: &'a [FindingReport],
     jobs: &'a [JobReport],
+    guarantees: &'a [GuaranteeReport],
     noun: &'static str,
     scenarios: Vec<PageScenario<'a>>,
 }
@@ -110,6 +111,7 @@ impl Html {
             coverage: result.coverage.as_deref(),
             findings: &result.findings,
             jobs: &result.jobs,
+            guarantees: &result.guarantees,
             noun: result.noun(),
             scenarios: scenarios.collect(),
         };

@@ -206,6 +206,7 @@ function handleShortcut(event) {
 
 renderHeader();
 renderFindings();
+renderGuarantees();
 renderJobs();
 if (run.coverage) renderExploration();
 renderList();

@@ -67,6 +67,7 @@ fn large_run(directory: &Path) -> (RunInfo, RunResult) {
         duration: Duration::from_secs(100),
         coverage: None,
         jobs: Vec::new(),
+        guarantees: Vec::new(),
         findings: Vec::new(),
         directory: directory.to_owned(),
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_run::Exit;
-use rehearsal_verdict::JobReport;
+use rehearsal_verdict::{GuaranteeReport, JobReport};
 
 use super::info::{RunInfo, ScenarioId, ScenarioInfo};
 use super::outcome::{Evidence, ScenarioOutcome};
@@ -95,6 +95,8 @@ pub struct RunResult {
     pub findings: Vec<FindingReport>,
     /// The job types of an exploration.
     pub jobs: Vec<JobReport>,
+    /// What an exploration has shown about each guarantee.
+    pub guarantees: Vec<GuaranteeReport>,
 }
 
 impl RunResult {

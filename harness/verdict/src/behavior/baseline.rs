@@ -17,7 +17,7 @@ use crate::compare::{Expected, FileBookkeeping, Filter, State};
 use crate::model::coverage::Coverage;
 use crate::model::error::JudgeError;
 use crate::model::flow::FlowCall;
-use crate::model::health::StackTrace;
+use crate::model::health::{Overrun, StackTrace};
 use crate::model::jobs::{JobCoverage, SkippedSample};
 use crate::model::kinds::{can_share_rehearsal, job_of, kinds};
 use crate::model::point::Load;
@@ -285,6 +285,11 @@ impl Baseline {
             coverage.times.extend(times);
             coverage.has_expiring_keys |= expected.has_expiring_keys();
         }
+        let symptoms = workloads()
+            .flat_map(|workload| &workload.runs)
+            .map(|run| &run.symptoms);
+        coverage.longest_job = symptoms.filter_map(|symptoms| symptoms.longest_job).max();
+        coverage.has_overrun = workloads().any(|workload| overrun(&workload.runs).is_some());
         coverage.bookkeeping = self.filter.bookkeeping();
         coverage
             .bookkeeping
@@ -479,14 +484,21 @@ pub fn check_job(
             trace.explain(manifest, calls)
         }
     }));
-    // On a busy machine, one run can be slow by chance.
-    let always_overruns = runs.iter().all(|run| run.symptoms.overrun.is_some());
-    match symptoms.overrun.clone().filter(|_| always_overruns) {
+    match overrun(runs).cloned() {
         _ if manifest.explore.may_fail.contains(&kind) => Ok(()),
         Some(overrun) => Err(JudgeError::LeaseTooShort { kind, overrun }),
         None if signs.is_empty() => Ok(()),
         None => Err(JudgeError::JobFails { kind, signs }),
     }
+}
+
+/// Returns the job that outlasts its lease in all `runs`. On a busy machine, one run can be slow by chance.
+fn overrun(runs: &[FaultFree]) -> Option<&Overrun> {
+    let overruns: Option<Vec<_>> = runs
+        .iter()
+        .map(|run| run.symptoms.overrun.as_ref())
+        .collect();
+    overruns?.first().copied()
 }
 
 /// Fails if an action changes nothing, and is not meant to.

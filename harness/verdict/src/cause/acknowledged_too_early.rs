@@ -2,15 +2,19 @@
 
 use rehearsal_manifest::presets::Shape;
 
-use super::proof::{Cause, Proof};
+use super::proof::{Blame, Cause, Proof};
 use super::subject::Subject;
 use super::suspects::Suspects;
 use super::symptoms::Symptoms;
+use crate::judge::damage::Window;
+use crate::model::fate::Fate;
+use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
 
 pub(super) const CAUSE: Cause = Cause {
-    proofs: &[Proof::Window(prove)],
-    supersedes: &[],
+    proofs: &[Proof::Test(prove_by_poison), Proof::Window(prove)],
+    // The messages that it had prefetched are gone for the same reason.
+    supersedes: &[Shape::SharedFate],
     explain,
     fix,
 };
@@ -57,6 +61,23 @@ pub(super) fn early_removal<'a>(
     let later = inside.find(|call| call.call.dependency == removal.call.dependency);
     let is_recorded = removal.kind.is_delivery() && suspects.unrecorded_delivery().is_none();
     Some(later.filter(|_| is_recorded).unwrap_or(removal))
+}
+
+/// A poison message is gone after its first crash, because it had left its queue by then.
+fn prove_by_poison<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
+    let example = window.example();
+    let earlier = flow.up_to(example.test.site.crash_point()?)?;
+    let is_removal = |call: &&FlowCall| matches!(call.kind, CallKind::Take | CallKind::Acknowledge);
+    let latest = earlier
+        .into_iter()
+        .rev()
+        .skip(1)
+        .find(|call| is_removal(call) || call.kind.is_delivery());
+    let removal = latest.filter(is_removal)?;
+    let is_proven = example.test.fault == FaultKind::Poison
+        && example.hits == 1
+        && example.fate_of_target() == Some(Fate::Vanished);
+    is_proven.then_some(Blame(Some(removal)))
 }
 
 fn explain(subject: &Subject<'_>) -> String {

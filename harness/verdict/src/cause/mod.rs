@@ -9,17 +9,24 @@ mod blocked_queue;
 mod check_then_act;
 mod claim_not_released;
 mod commit_without_enqueue;
+mod counted_too_late;
+mod crash_loop;
 mod deadlock;
 mod enqueue_before_commit;
 mod error_not_retried;
+mod failure_dropped;
+mod key_changes;
+mod lost_at_shutdown;
 mod lost_update;
 mod marked_too_early;
 mod no_timeout;
 mod not_idempotent;
 mod not_resumed;
+mod shared_fate;
 mod skipped_commit;
 mod stale_argument;
 mod stale_overwrite;
+mod stays_pending;
 mod two_writes;
 mod write_skew;
 
@@ -33,10 +40,12 @@ mod suspects;
 mod symptoms;
 #[cfg(test)]
 mod tests;
+mod unknown_outcome;
 
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
+pub(crate) use self::failure_dropped::breaks_guarantee;
 use self::kafka::Client;
 pub use self::owner::Owner;
 pub(crate) use self::proof::Proven;
@@ -64,6 +73,13 @@ fn of(shape: Shape) -> &'static Cause {
         Shape::NoTimeout => &no_timeout::CAUSE,
         Shape::BlockedQueue => &blocked_queue::CAUSE,
         Shape::NotResumed => &not_resumed::CAUSE,
+        Shape::CrashLoop => &crash_loop::CAUSE,
+        Shape::CountedTooLate => &counted_too_late::CAUSE,
+        Shape::SharedFate => &shared_fate::CAUSE,
+        Shape::FailureDropped => &failure_dropped::CAUSE,
+        Shape::StaysPending => &stays_pending::CAUSE,
+        Shape::KeyChanges => &key_changes::CAUSE,
+        Shape::LostAtShutdown => &lost_at_shutdown::CAUSE,
         Shape::LostUpdate => &lost_update::CAUSE,
         Shape::CheckThenAct => &check_then_act::CAUSE,
         Shape::WriteSkew => &write_skew::CAUSE,
@@ -103,7 +119,7 @@ fn find<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Proven<'a>> {
         return None;
     }
     let example = window.example();
-    choose(Evidence::Test(flow, example)).or_else(|| {
+    choose(Evidence::Test(flow, window)).or_else(|| {
         let suspects = Suspects::new(flow, window)?;
         if example.test.fault != FaultKind::Race {
             return choose(Evidence::Window(&suspects, &Symptoms::new(&suspects)));
@@ -156,7 +172,7 @@ pub(crate) fn advise(flow: &Flow, window: &Window<'_>, cause: Option<Proven<'_>>
     let (cause, fix) = specific.or_else(general).unzip();
     Advice {
         cause,
-        fix,
+        fix: unknown_outcome::offer_setting_aside(flow, window, fix),
         partition: client.partition(mistake.and_then(|mistake| mistake.blamed)),
     }
 }

@@ -9,7 +9,12 @@ use crate::model::outcome::ReasonId;
 pub(super) const CAUSE: Cause = Cause {
     proofs: &[Proof::Reason(ReasonId::NoTimeout)],
     // Other work waits behind the call.
-    supersedes: &[Shape::BlockedQueue, Shape::Deadlock],
+    supersedes: &[
+        Shape::BlockedQueue,
+        Shape::Deadlock,
+        Shape::ErrorNotRetried,
+        Shape::KeyChanges,
+    ],
     explain,
     fix,
 };

@@ -4,18 +4,25 @@ use rehearsal_manifest::presets::Shape;
 
 use super::proof::{Blame, Cause, Proof};
 use super::subject::Subject;
+use crate::judge::damage::Window;
 use crate::model::flow::Flow;
-use crate::model::outcome::{Outcome, ReasonId};
+use crate::model::outcome::ReasonId;
 
 pub(super) const CAUSE: Cause = Cause {
     proofs: &[Proof::Test(prove)],
     // A worker that has stopped also looks as if it were waiting.
-    supersedes: &[Shape::NoTimeout, Shape::BlockedQueue, Shape::Deadlock],
+    supersedes: &[
+        Shape::NoTimeout,
+        Shape::BlockedQueue,
+        Shape::Deadlock,
+        Shape::ErrorNotRetried,
+    ],
     explain,
     fix,
 };
 
-fn prove<'a>(flow: &'a Flow, example: &Outcome) -> Option<Blame<'a>> {
+fn prove<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
+    let example = window.example();
     // An outage before the workload hits no call.
     let delivery = || flow.calls.iter().find(|call| call.kind.is_delivery());
     example

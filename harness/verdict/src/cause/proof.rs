@@ -8,8 +8,9 @@ use super::subject::Subject;
 use super::suspects::Suspects;
 use super::symptoms::Symptoms;
 use crate::compare::Difference;
+use crate::judge::damage::Window;
 use crate::model::flow::{Flow, FlowCall};
-use crate::model::outcome::{FollowUp, Outcome, ReasonId};
+use crate::model::outcome::{FollowUp, ReasonId};
 
 /// A kind of bug. `K` names the causes of its table.
 pub(super) struct Cause<K: 'static = Shape> {
@@ -29,7 +30,7 @@ pub(super) enum Proof {
     /// The test has this reason. The call that got its only fault is to blame, if there is one.
     Reason(ReasonId),
     /// The outcome of the test shows it in another way. This is as strong as a reason.
-    Test(for<'a> fn(&'a Flow, &Outcome) -> Option<Blame<'a>>),
+    Test(for<'a> fn(&'a Flow, &Window<'_>) -> Option<Blame<'a>>),
     /// The calls of a race show it, whatever the damage.
     Race(for<'a> fn(&Race<'a, '_>) -> Option<&'a FlowCall>),
     /// The calls of a race explain one difference.
@@ -47,7 +48,7 @@ pub(super) struct Blame<'a>(pub(super) Option<&'a FlowCall>);
 /// What the causes are asked to explain. Each kind has its own proofs.
 #[derive(Clone, Copy)]
 pub(super) enum Evidence<'e, 'a> {
-    Test(&'a Flow, &'e Outcome),
+    Test(&'a Flow, &'e Window<'e>),
     Race(&'e Race<'a, 'e>),
     RaceDamage(&'e Race<'a, 'e>, &'e Difference),
     Window(&'e Suspects<'a, 'e>, &'e Symptoms<'a, 'e>),
@@ -64,13 +65,14 @@ pub(crate) struct Proven<'a, K = Shape> {
 impl Proof {
     fn check<'a>(self, evidence: Evidence<'_, 'a>) -> Option<Blame<'a>> {
         let call = match (self, evidence) {
-            (Self::Reason(id), Evidence::Test(flow, example)) => {
+            (Self::Reason(id), Evidence::Test(flow, window)) => {
+                let example = window.example();
                 let is_at_fault =
                     example.test.then.is_none() && example.follow_up != Some(FollowUp::Failed);
                 let target = || flow.target(&example.test).filter(|_| is_at_fault);
                 return example.has_reason(id).then(|| Blame(target()));
             }
-            (Self::Test(prove), Evidence::Test(flow, example)) => return prove(flow, example),
+            (Self::Test(prove), Evidence::Test(flow, window)) => return prove(flow, window),
             (Self::Race(prove), Evidence::Race(race)) => prove(race),
             (Self::RaceDamage(prove), Evidence::RaceDamage(race, damage)) => prove(race, damage),
             (Self::Window(prove), Evidence::Window(suspects, symptoms)) => {

@@ -69,7 +69,9 @@ impl<'a, 'w> Symptoms<'a, 'w> {
         // The retries that an outage refuses make no call. If there were any, they have ended too early.
         let is_outlasted = is_missing
             && is_outage
-            && target.is_some_and(|call| suspects.count_after_fault(call) <= 1);
+            && target.is_some_and(|call| {
+                suspects.count_after_fault(call) <= example.test.messages as usize
+            });
         let is_unretried = is_missing && !is_outlasted && !suspects.is_retried();
         let removal = suspects.removal().filter(|_| is_unretried);
         let opening = suspects.opening_write();

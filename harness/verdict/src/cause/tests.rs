@@ -560,8 +560,10 @@ fn the_order_of_the_table_chooses_no_cause() {
     outcome
         .reasons
         .push(MarkReason::new(ReasonId::NoTimeout, ""));
+    let outcomes = [outcome];
+    let windows = windows(&calls, &outcomes);
     let chosen = |table: [_; 2]| {
-        proof::choose(table, Evidence::Test(&calls, &outcome)).map(|cause| cause.shape)
+        proof::choose(table, Evidence::Test(&calls, &windows[0])).map(|cause| cause.shape)
     };
     assert_eq!(chosen([(1, &PLAIN), (2, &PLAIN)]), None);
     assert_eq!(chosen([(1, &PLAIN), (2, &STRONGER)]), Some(2));

@@ -8,7 +8,7 @@ use rehearsal_manifest::presets::Shape;
 
 use super::rank::Rank;
 use super::warning::{self, Warning};
-use crate::cause::{Diagnosis, Owner};
+use crate::cause::{Diagnosis, Owner, breaks_guarantee};
 use crate::compare::Difference;
 use crate::judge::damage::{Damaged, Window, windows};
 use crate::model::fault_kind::FaultKind::Race;
@@ -79,6 +79,7 @@ pub(super) fn members<'a>(
         .collect();
     for member in &mut members {
         let is_repeated_mail = member.is_repeated_mail();
+        let drops_failures = member.window.peers().any(breaks_guarantee);
         let warnings = member
             .window
             .tests
@@ -89,6 +90,7 @@ pub(super) fn members<'a>(
                 let context = warning::Context {
                     is_lost_by_library,
                     is_repeated_mail,
+                    drops_failures,
                 };
                 warning::find(outcome, &member.window.key, context, flows)
             });
@@ -181,7 +183,9 @@ impl Member<'_> {
     }
 
     fn dooms_job(&self) -> bool {
-        self.window.trigger.fault.dooms_job()
+        // A poison message loses what a single crash would.
+        let fault = self.window.trigger.fault;
+        fault.dooms_job() && !fault.kills()
     }
 
     pub(super) fn is_race(&self) -> bool {

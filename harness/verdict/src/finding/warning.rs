@@ -34,6 +34,8 @@ pub enum Warning {
     StaleTime,
     /// An older message overwrites a newer one, on a queue that promises no order.
     Order,
+    /// A dead letter keeps the message, but its status does not show that.
+    StaysPending,
 }
 
 impl fmt::Display for Warning {
@@ -46,6 +48,7 @@ impl fmt::Display for Warning {
             Self::RepeatedMail => "the sender cannot know whether the first mail has arrived",
             Self::Refused => "the call was refused for good, and nothing is repeated or blocked",
             Self::ClientKnows => "the client got an error, and nothing is half done",
+            Self::StaysPending => "the dead letter keeps the message, but its status stays pending",
             Self::Litter => "no record refers to the extra file",
             Self::StaleTime => "an earlier time remains, and no statement filters on it",
             Self::Order => {
@@ -62,6 +65,8 @@ pub(super) struct Context {
     pub(super) is_lost_by_library: bool,
     /// Whether the damage in question is one repeat of a mail, in every test of its window.
     pub(super) is_repeated_mail: bool,
+    /// Whether another test has shown that the process lets a message vanish which cannot succeed.
+    pub(super) drops_failures: bool,
 }
 
 /// Returns whether the reason `id` only says again that some work is missing.
@@ -79,9 +84,14 @@ pub(super) fn find(
     context: Context,
     flows: &[Flow],
 ) -> Option<Warning> {
+    let is_known = |id| {
+        restates_loss(id)
+            || context.is_lost_by_library
+                && matches!(id, ReasonId::CrashLoop | ReasonId::SharedFate)
+    };
     let has_other_problem = damage(outcome)
         .keys()
-        .any(|key| matches!(key.state, Damaged::Reason(id) if !restates_loss(id)));
+        .any(|key| matches!(key.state, Damaged::Reason(id) if !is_known(id)));
     if !outcome.mark.is_failure()
         || has_other_problem
         || outcome.follow_up == Some(FollowUp::Failed)
@@ -118,7 +128,14 @@ pub(super) fn find(
     }
     let found = [
         (context.is_repeated_mail, Warning::RepeatedMail),
-        (is_refused(outcome), Warning::Refused),
+        (
+            is_refused(outcome) && !context.drops_failures,
+            Warning::Refused,
+        ),
+        (
+            outcome.has_reason(ReasonId::StaysPending),
+            Warning::StaysPending,
+        ),
         (
             all(&|difference| difference.extra == Some(Extra::Orphan)),
             Warning::Litter,

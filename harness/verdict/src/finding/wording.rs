@@ -204,6 +204,9 @@ fn describe_reasons(mut reasons: impl Iterator<Item = ReasonId>) -> String {
     let text = reasons.find_map(|id| {
         Some(match id {
             ReasonId::UnfinishedWork => "gets stuck".to_owned(),
+            ReasonId::CrashLoop => "crashes in a loop".to_owned(),
+            ReasonId::SharedFate => "gives up on good messages".to_owned(),
+            ReasonId::SetAside => "sets a healthy message aside".to_owned(),
             ReasonId::NoTimeout => "waits forever".to_owned(),
             ReasonId::SlowRecovery => "recovers too slowly".to_owned(),
             ReasonId::CannotStart => "cannot start again".to_owned(),

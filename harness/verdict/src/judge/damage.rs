@@ -90,6 +90,8 @@ pub(crate) struct Window<'a> {
     pub(crate) trigger: Trigger,
     /// The tests, in plan order. There is at least one.
     pub(crate) tests: Vec<&'a Outcome>,
+    /// The outcomes of all tests of the exploration.
+    pub(crate) all: &'a [Outcome],
     /// The largest number of records, or of repeats of a change to a number, in one test.
     pub(crate) amount: u32,
     /// The [positions](Flow::position) of the faults, if the first is in the flow.
@@ -113,6 +115,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
     // the windows that its next test can extend, as indexes into `windows`.
     let mut open: BTreeMap<_, BTreeMap<DamageKey, usize>> = BTreeMap::new();
     // A test without a verdict says nothing about its crash point, so it does not end a window.
+    let all = outcomes;
     let outcomes = outcomes
         .iter()
         .filter(|outcome| outcome.test.kind == flow.kind);
@@ -160,6 +163,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
                     key,
                     trigger,
                     tests: Vec::new(),
+                    all,
                     amount: 1,
                     positions: position.map(|position| position..=position),
                 });
@@ -248,6 +252,15 @@ impl<'a> Window<'a> {
     /// Returns the first test.
     pub(crate) fn example(&self) -> &'a Outcome {
         self.tests[0]
+    }
+
+    /// Returns the outcomes of all tests that hit the same process with the same kind of message.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &'a Outcome> {
+        let own = &self.example().test;
+        let all = self.all.iter();
+        all.filter(move |other| {
+            other.test.kind == own.kind && other.test.site.owner() == own.site.owner()
+        })
     }
 
     /// Returns the differences of the example that are this damage.

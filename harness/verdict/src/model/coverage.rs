@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use rehearsal_core::evidence::FileAccess;
 use rehearsal_core::ids::{DependencyName, RoleName};
@@ -52,6 +53,12 @@ pub struct Coverage {
     /// Whether the processes ran in containers, whose own files are not compared.
     #[serde(default)]
     pub has_containers: bool,
+    /// The longest time for which a job has held a lease in the control runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_job: Option<Duration>,
+    /// Whether a job has outlasted its lease there, which `explore.may_fail` accepts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_overrun: bool,
     /// The job types that ran, and those that did not.
     pub jobs: JobCoverage,
     /// The results that come from earlier runs.

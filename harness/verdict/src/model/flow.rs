@@ -616,9 +616,9 @@ impl Flow {
                 .collect(),
         };
         let is_named = |text: &String| names.iter().any(|name| name.contains(text));
-        let mut windows = library.windows.iter();
-        let window =
-            windows.find(|window| window.shape == shape && window.after.iter().any(is_named))?;
+        let window = library.windows.iter().find(|window| {
+            window.shape == shape && (window.after.is_empty() || window.after.iter().any(is_named))
+        })?;
         Some((library, window))
     }
 

@@ -219,6 +219,9 @@ pub struct Symptoms {
     pub dead_letters: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overrun: Option<Overrun>,
+    /// The longest time from a delivery with a lease to its acknowledgment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_job: Option<Duration>,
 }
 
 /// A job that has run for longer than its lease.

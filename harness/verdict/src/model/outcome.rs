@@ -326,6 +326,16 @@ impl Outcome {
         self.reasons.iter().any(|reason| reason.id == id)
     }
 
+    /// Returns the fate of the victim, or of the only message.
+    pub(crate) fn fate_of_target(&self) -> Option<Fate> {
+        let number = self
+            .test
+            .load()
+            .victim
+            .or((self.test.messages == 1).then_some(1))?;
+        *self.fates.get(number as usize - 1)?
+    }
+
     /// Returns the events that came after the first fault.
     pub(crate) fn after_fault(&self) -> impl Iterator<Item = &Event> + Clone {
         self.sequence

@@ -38,6 +38,16 @@ impl Narrowing {
         }
     }
 
+    /// Returns whether the usual tests of a default `fault` are left out.
+    pub(crate) fn lacks(&self, fault: FaultKind) -> bool {
+        self.faults.contains(&fault)
+    }
+
+    /// Returns whether only some processes or jobs are tested.
+    pub(crate) fn is_selection(&self) -> bool {
+        !self.processes.is_empty() || !self.job_names.is_empty()
+    }
+
     /// Returns whether a default run may have tests of `class` for `job` that `plan` lacks.
     pub(crate) fn affects(&self, plan: &TestPlan, job: &str, class: FaultClass) -> bool {
         self.faults.iter().any(|fault| fault.class() == class)

@@ -8,7 +8,9 @@ use rehearsal_core::ids::RoleName;
 use rehearsal_run::{Exit, Shard};
 
 use crate::finding::diagram::diagrams;
+use crate::finding::warning::Warning;
 use crate::finding::{Finding, Piece, findings};
+use crate::guarantees::{self, GuaranteeReport};
 use crate::judge::damage::DamageKey;
 use crate::model::fault_kind::FaultKind;
 use crate::model::mark::Mark;
@@ -186,6 +188,18 @@ impl<'a> Summary<'a> {
     pub fn is_warning(&self, outcome: usize) -> bool {
         let mut pieces = self.pieces_of(outcome).peekable();
         pieces.peek().is_some() && pieces.all(|piece| piece.warning.is_some())
+    }
+
+    /// Says which guarantees the system keeps. An accepted finding still breaks its guarantee.
+    pub fn guarantees(&self) -> Vec<GuaranteeReport> {
+        let is_harmful = |piece: &Piece| {
+            matches!(
+                piece.warning,
+                None | Some(Warning::Unavoidable | Warning::StaysPending)
+            )
+        };
+        let breaks = |outcome| self.pieces_of(outcome).any(is_harmful);
+        guarantees::assess(self.plan, self.outcomes, breaks)
     }
 
     /// Describes each job and route, with the least safe first and those that never ran last.

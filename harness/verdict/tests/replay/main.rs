@@ -131,6 +131,7 @@ fn report(
         let _ = writeln!(text, "tests of {}: {}", finding.title, faults.join(", "));
     }
     text += &report.tables(SqlDetail::Short);
+    text += &report.guarantees();
     let overview = report.overview(0, Duration::ZERO, SqlDetail::Full);
     text += &SqlDetail::Short.format_text(&overview);
     let summary = report.summary;
