@@ -27,7 +27,7 @@ use rehearsal_run::shards::{Command, ShardFile};
 use rehearsal_run::{Exit, Shard, command_line};
 use rehearsal_verdict::gate::{AcceptedFindings, GatedRun, Status};
 use rehearsal_verdict::{
-    Analysis, Effort, FaultKind, Journal, Mark, Outcome, Request, Severity, Summary, TestCase,
+    Analysis, Effort, FaultKind, Journal, Mark, Outcome, Request, Severity, Summary,
 };
 
 use self::progress::ProgressPrinter;

@@ -154,6 +154,7 @@ fn merge_runs(
             .collect(),
         directory: run.directory.clone(),
         coverage: None,
+        guarantees: Vec::new(),
         jobs: Vec::new(),
         findings: Vec::new(),
     };
