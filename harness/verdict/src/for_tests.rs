@@ -294,6 +294,7 @@ pub(crate) fn test(fault: FaultKind, name: &str) -> TestCase {
         against: None,
         in_one_process: false,
         races_its_job: false,
+        races_its_twin: false,
         awaits_acknowledgment: false,
         merged: Vec::new(),
         equivalents: Vec::new(),

@@ -52,6 +52,7 @@ impl Injector for Race {
         // two equal messages, so a race against another action shows only that conflict.
         let needs_twin = !process.consumes.is_empty()
             || test.races_at_startup()
+            || test.races_its_twin
             || !process.listens && test.against.is_none();
         if test.in_one_process {
             plan.set_instances(role.clone(), 1);

@@ -86,6 +86,9 @@ fn fix(subject: &Subject<'_>) -> String {
     let fix = match subject.medium() {
         Some(Medium::Objects | Medium::Http) => Medium::CONDITIONAL_WRITE,
         Some(Medium::Keys) => Medium::WATCH,
+        _ if subject.window.example().test.races_its_twin => {
+            "take the row with `for update skip locked`, and keep that transaction open until it is marked"
+        }
         _ => {
             "add a unique constraint, or lock a row that both share before the check; they then take turns"
         }

@@ -234,6 +234,7 @@ impl Planner<'_> {
             against: None,
             in_one_process: false,
             races_its_job: false,
+            races_its_twin: false,
             awaits_acknowledgment: false,
             messages: self.load.messages,
             every: self.scope.request.every,

@@ -8,7 +8,8 @@ use super::planner::{Planner, Work};
 use super::spot::{Spot, Worth, has_effect, is_library};
 use super::words::{Scene, Words};
 use crate::model::conflict::{
-    checked_writes, follows_enqueue, is_hold, is_queued_hold, is_work, may_share_memory,
+    actor, checked_writes, conflict, follows_enqueue, is_hold, is_queued_hold, is_work, is_write,
+    may_share_memory,
 };
 use crate::model::coverage::{Gap, Obstacle};
 use crate::model::fault_kind::FaultKind;
@@ -51,6 +52,8 @@ impl Fault for Race {
         };
         let unnamed = if test.races_its_repeat() {
             "a repeat of the request"
+        } else if test.races_its_twin {
+            "a second instance"
         } else if flow.calls_of(process).any(|call| call.kind.is_delivery()) {
             "another job"
         } else {
@@ -150,6 +153,7 @@ fn races(planner: &Planner<'_>, work: &Work<'_>, gaps: &mut Vec<Gap>) -> Vec<Tes
         let location = point.location(planner.known) + &suffix.unwrap_or_default();
         TestCase {
             messages: 2,
+            races_its_twin: against.is_none() && is_relaying(planner, flow, point),
             against,
             ..planner.at(Site::Call(point.clone()), location)
         }
@@ -235,6 +239,22 @@ fn races(planner: &Planner<'_>, work: &Work<'_>, gaps: &mut Vec<Gap>) -> Vec<Tes
         }
     }
     tests
+}
+
+/// Returns whether a server has reached `point` with work that it has polled for, as the relay of an outbox does.
+fn is_relaying(planner: &Planner<'_>, flow: &Flow, point: &CrashPoint) -> bool {
+    let process = planner.manifest().processes.get(&point.process);
+    let may_have_twin = process.is_some_and(|process| {
+        process.listens && process.consumes.is_empty() && !process.is_singleton
+    });
+    let earlier = actor(flow, point).map_or_default(|(_, earlier)| earlier);
+    let has_found_work = |(index, poll): (usize, &&FlowCall)| {
+        planner.scope.routine.polls_with(&point.process, &poll.call)
+            && earlier[..index]
+                .iter()
+                .any(|call| is_write(call) && conflict(call, poll))
+    };
+    may_have_twin && earlier.iter().enumerate().any(has_found_work)
 }
 
 /// Returns the races of two instances that start together. `startup` has the calls of one start.

@@ -130,6 +130,9 @@ pub struct TestCase {
     /// In a race: whether the only other actor is the job that the held one has enqueued.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub races_its_job: bool,
+    /// In a race: whether the held actor is a server's own poller, which only a second instance can overtake.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub races_its_twin: bool,
     /// For a kill: whether the call is held until the process has acknowledged its work anyway, by a commit
     /// or by a reply to its client. With two messages, the second is submitted during the hold.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -410,6 +410,13 @@ impl Routine {
             .is_some_and(|routine| routine.locks.contains(call))
     }
 
+    /// Returns whether `role` makes `call` while it has no work.
+    pub(crate) fn polls_with(&self, role: &RoleName, call: &NormalizedCall) -> bool {
+        self.0
+            .get(role)
+            .is_some_and(|routine| routine.idle.contains_key(call))
+    }
+
     /// Returns whether any process has an [idle lock](Self::is_idle_lock).
     pub fn has_idle_locks(&self) -> bool {
         self.0.values().any(|routine| !routine.locks.is_empty())
