@@ -166,7 +166,7 @@ impl<'a> Dispatcher<'a> {
         let project = Arc::clone(project);
         let teardown = async move { project.finish(shared).await };
         let finished = host.tear_down(teardown, self.limits.close, |timeout| {
-            self.forward_event(timeout)
+            self.forward_event(timeout);
         });
         self.drain();
         self.evidence

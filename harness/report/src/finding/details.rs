@@ -213,5 +213,6 @@ fn describe_warnings(warnings: &[Warning], owner: &Owner) -> Option<String> {
 /// Returns the IDs among the reasons of `outcome` that `rehearse explain` knows.
 pub(crate) fn explained_ids(outcome: &Outcome) -> impl Iterator<Item = &'static str> {
     let ids = outcome.reasons.iter().map(|reason| reason.id);
-    ids.filter(|id| id.has_page()).map(|id| id.as_str())
+    ids.filter(|id| id.has_page())
+        .map(rehearsal_verdict::ReasonId::as_str)
 }

@@ -1,4 +1,4 @@
-//! Pins the JSON, JUnit, SARIF and Markdown reports of some recordings in `harness/cases`.
+//! Pins the report files of some recordings in `harness/cases`, in four formats.
 
 use std::fmt::Write as _;
 use std::fs;
