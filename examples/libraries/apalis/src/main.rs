@@ -12,7 +12,11 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgConnection, PgPool};
 use tokio::net::TcpListener;
+use tokio::sync::Mutex;
 use uuid::Uuid;
+
+const MAX_CRASHES: i32 = 3;
+static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 /// The body of a request, and the argument of its job.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -72,7 +76,7 @@ fn is_broken() -> bool {
 }
 
 async fn ship_or_wait(order: Order, pool: Data<PgPool>) -> Result<(), BoxDynError> {
-    let result = ship(order, &pool).await;
+    let result = ship_or_quarantine(&order, &pool).await;
     if result.is_err() {
         // The next poll takes a failed job again, so a short outage would use up all its attempts.
         tokio::time::sleep(Duration::from_secs(120)).await;
@@ -80,8 +84,41 @@ async fn ship_or_wait(order: Order, pool: Data<PgPool>) -> Result<(), BoxDynErro
     result
 }
 
-async fn ship(order: Order, pool: &PgPool) -> Result<(), BoxDynError> {
-    charge(&order).await?;
+/// Ships an order, unless it keeps killing the worker. apalis has no limit for such a job.
+async fn ship_or_quarantine(order: &Order, pool: &PgPool) -> Result<(), BoxDynError> {
+    if is_broken() {
+        // Bug: an order that kills the worker is delivered again forever.
+        return ship(order, pool).await;
+    }
+    // With one order in flight, a crash counts only against that order.
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let starts: i32 = sqlx::query_scalar(
+        "insert into unfinished values ($1, 1) \
+         on conflict (reference) do update set starts = unfinished.starts + 1 returning starts",
+    )
+    .bind(&order.reference)
+    .fetch_one(pool)
+    .await?;
+    if starts > MAX_CRASHES {
+        sqlx::query(
+            "update orders set is_quarantined = true where reference = $1 and not is_shipped",
+        )
+        .bind(&order.reference)
+        .execute(pool)
+        .await?;
+        return Ok(());
+    }
+    let result = ship(order, pool).await;
+    // Only a crash leaves the row behind, so the errors of an outage do not add up.
+    sqlx::query("delete from unfinished where reference = $1")
+        .bind(&order.reference)
+        .execute(pool)
+        .await?;
+    result
+}
+
+async fn ship(order: &Order, pool: &PgPool) -> Result<(), BoxDynError> {
+    charge(order).await?;
     let mut transaction = pool.begin().await?;
     let marked =
         sqlx::query("update orders set is_shipped = true where reference = $1 and not is_shipped")

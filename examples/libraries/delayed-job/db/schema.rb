@@ -1,8 +1,12 @@
 ActiveRecord::Schema.define(version: 1) do
   create_table :orders do |table|
     table.string :reference, null: false, index: { unique: true }
-    table.boolean :is_shipped, null: false, default: false
+    table.boolean :is_shipped, :is_quarantined, null: false, default: false
     table.timestamps
+  end
+
+  create_table :unfinished, id: :string, primary_key: :reference do |table|
+    table.integer :starts, null: false
   end
 
   create_table :products do |table|
