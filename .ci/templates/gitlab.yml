@@ -27,3 +27,23 @@
     paths: [reports/]
     reports:
       junit: rehearsal-junit.xml
+
+# The same with the container driver. The runner must be on the machine of the Docker engine, as a shell executor is.
+.rehearse-containers:
+  extends: .rehearse
+  variables:
+    REHEARSE_DRIVER: containers
+
+# Rehearsals that are tests of a crate.
+.rehearse-cargo:
+  image: rust:1.100-bookworm
+  variables:
+    REHEARSE_DISPOSABLE: $CI_PROJECT_DIR
+  script:
+    - cargo test
+  artifacts:
+    when: always
+    expire_in: 14 days
+    paths: [reports/, target/tmp/]
+    reports:
+      junit: [reports/*/junit.xml, target/tmp/*/junit.xml]

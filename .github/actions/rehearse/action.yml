@@ -2,9 +2,12 @@ name: rehearse
 description: Crash-test your queue workers, annotate the failures and upload the reports.
 
 inputs:
+  program:
+    description: "`rehearse`, or `cargo` for rehearsals that are tests of your crate."
+    default: rehearse
   args:
-    description: Arguments for `rehearse`, written as in a shell.
-    default: run
+    description: Arguments for the program, written as in a shell. The default is `run`, or `test` for `cargo`.
+    default: ""
   from:
     description: >-
       The revision that is deployed now, such as the base of the pull request. The action fetches it if the
@@ -30,11 +33,31 @@ outputs:
 runs:
   using: composite
   steps:
+    - name: Name the build
+      id: build
+      if: inputs.program == 'rehearse' && inputs.wheel == ''
+      shell: bash
+      run: |
+        command -v rehearse || echo "key=$("$GITHUB_ACTION_PATH/build-key")" >> "$GITHUB_OUTPUT"
+    - name: Restore the compiled program
+      id: compiled
+      if: steps.build.outputs.key != ''
+      uses: actions/cache/restore@v6
+      with:
+        path: ${{ runner.temp }}/rehearse-program
+        key: ${{ steps.build.outputs.key }}
     - name: Install rehearse
+      if: inputs.program == 'rehearse'
       shell: bash
       env:
         WHEEL: ${{ inputs.wheel }}
       run: '"$GITHUB_ACTION_PATH/install" "$WHEEL"'
+    - name: Save the compiled program
+      if: steps.build.outputs.key != '' && steps.compiled.outputs.cache-hit != 'true'
+      uses: actions/cache/save@v6
+      with:
+        path: ${{ runner.temp }}/rehearse-program
+        key: ${{ steps.build.outputs.key }}
     - name: Name the cache
       id: cache
       shell: bash
@@ -45,7 +68,7 @@ runs:
         echo "directory=${XDG_CACHE_HOME:-$HOME/.cache}/rehearse" >> "$GITHUB_OUTPUT"
     - name: Restore the saved results
       id: restore
-      uses: actions/cache/restore@v4
+      uses: actions/cache/restore@v6
       with:
         path: ${{ steps.cache.outputs.directory }}
         # An entry cannot be replaced, so each run saves its own and restores the newest.
@@ -57,16 +80,17 @@ runs:
       env:
         ARGS: ${{ inputs.args }}
         FROM: ${{ inputs.from }}
-      run: '"$GITHUB_ACTION_PATH/run" "$ARGS" "$FROM"'
+        PROGRAM: ${{ inputs.program }}
+      run: '"$GITHUB_ACTION_PATH/run" "$ARGS" "$FROM" "$PROGRAM"'
     - name: Save the results
       if: always() && steps.run.outputs.reports != ''
-      uses: actions/cache/save@v4
+      uses: actions/cache/save@v6
       with:
         path: ${{ steps.cache.outputs.directory }}
         key: ${{ steps.restore.outputs.cache-primary-key }}
     - name: Upload the reports
       if: always() && steps.run.outputs.reports != ''
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: ${{ steps.run.outputs.artifact }}
         path: ${{ steps.run.outputs.reports }}
