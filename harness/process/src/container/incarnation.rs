@@ -1,7 +1,8 @@
 //! Runs one incarnation of a process in a container, watches it and captures its output.
 
+use std::ffi::OsStr;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -35,7 +36,7 @@ use crate::kernel;
 use crate::kill;
 use crate::procfs;
 use crate::procfs::{StartTime, Stat};
-use crate::variables::RUN_ID_VARIABLE;
+use crate::variables::{RUN_ID_VARIABLE, Variables};
 
 /// The directory where a host program is mounted in the container.
 const PROGRAM_DIRECTORY: &str = "/program";
@@ -120,7 +121,7 @@ async fn launch(
         source: Box::new(source),
     };
     let uncontained = |error| engine_error(EngineError::Uncontained(error));
-    let (program, mount) = program(spec, settings)?;
+    let (program, mount) = program(spec, settings, engine.registry().environment())?;
     let arguments: Vec<_> = spec
         .arguments
         .iter()
@@ -166,12 +167,17 @@ async fn launch(
 fn program(
     spec: &ProcessSpec,
     settings: &ContainerSettings,
+    machine: &Variables,
 ) -> Result<(String, Option<Mount>), StartError> {
     let configured = spec.program.to_string_lossy().into_owned();
-    if settings.image.is_some() || !configured.contains('/') {
+    let on_host = if configured.contains('/') {
+        Some(spec.directory.join(&spec.program))
+    } else {
+        find_installed(spec, machine)
+    };
+    let Some(on_host) = on_host.filter(|_| settings.image.is_none()) else {
         return Ok((configured, None));
-    }
-    let on_host = spec.directory.join(&spec.program);
+    };
     let file = on_host
         .canonicalize()
         .map_err(|source| StartError::Launch {
@@ -187,6 +193,19 @@ fn program(
     let mount = Mount::bind_mount(file.display().to_string(), inside.clone())
         .with_access_mode(AccessMode::ReadOnly);
     Ok((inside, Some(mount)))
+}
+
+/// Looks for the program on the machine's `PATH`. The system's own directories are those of the image.
+fn find_installed(spec: &ProcessSpec, machine: &Variables) -> Option<PathBuf> {
+    let directories = std::env::split_paths(machine.get(OsStr::new("PATH"))?);
+    directories
+        .filter(|directory| {
+            !["/bin", "/usr/bin"]
+                .map(Path::new)
+                .contains(&directory.as_path())
+        })
+        .map(|directory| spec.directory.join(directory).join(&spec.program))
+        .find(|file| file.is_file())
 }
 
 /// Adds the namespaces, limits, variables and mounts of a process to `request`.
