@@ -66,7 +66,7 @@ fn catalog_matches_patches() {
 fn every_cited_rule_exists_and_every_rule_has_two_mutants() {
     let mut mutants: BTreeMap<&str, usize> = RULES
         .lines()
-        .filter_map(|line| line.strip_prefix("### Rule ")?.split_once(':'))
+        .filter_map(|line| line.strip_prefix("### Requirement ")?.split_once(':'))
         .map(|(rule, _)| (rule, 0))
         .collect();
     let cited = CATALOG
@@ -75,7 +75,7 @@ fn every_cited_rule_exists_and_every_rule_has_two_mutants() {
         .flat_map(|rules| rules.split(','));
     for rule in cited {
         let count = mutants.get_mut(rule.trim());
-        *count.unwrap_or_else(|| panic!("RULES.md has no rule {rule}")) += 1;
+        *count.unwrap_or_else(|| panic!("RULES.md has no requirement {rule}")) += 1;
     }
     mutants.retain(|_, count| *count < 2);
     assert!(mutants.is_empty(), "too few mutants: {mutants:?}");

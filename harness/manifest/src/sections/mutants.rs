@@ -36,7 +36,7 @@ pub struct Mutants {
 pub struct CodeMutant {
     /// A one-sentence description of the bug.
     pub description: Option<String>,
-    /// The design rules that this bug violates, by number or name. The user defines these rules;
+    /// The design requirements that this bug violates, by number or name. The user defines these rules;
     /// they are not the harness's built-in rules.
     pub rules: Vec<String>,
     /// Variables that replace [`Mutants::environment`] for this mutant.
@@ -123,7 +123,7 @@ keys! {
         default: Described("none"),
         example: "The API returns a job ID before the job is committed.",
     }
-    /// The numbers or names of your own design rules that this bug violates.
+    /// The numbers or names of your own design requirements that this bug violates.
     RULES("rules") { shape: List(&Scalar), default: Described("none"), example: "[1, submit]" }
     /// Environment variables that enable this mutant in every process.
     ENVIRONMENT("environment") {
