@@ -47,7 +47,7 @@ fn finds_the_bug_and_passes_after_the_suggested_fix() {
     let demo = parent.path().join("my demo");
     let output = rehearse(parent.path()).args(["demo", "my demo"]).output();
     let text = expect_exit(&output.unwrap(), 1);
-    assert_eq!(results(&demo), ["lost", "lost (warning)", "survived"]);
+    assert_eq!(results(&demo), ["lost", "survived"]);
     let advice = &text[text.find("The demo found").unwrap()..];
     assert_wording("demo_fix", advice);
 

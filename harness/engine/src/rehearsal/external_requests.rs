@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::{Record, Store, StoreKind, digest};
+use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_manifest::{Manifest, Provide, lookup};
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use rehearsal_proxy::http::{HeaderList, HttpRequest};
@@ -110,7 +111,8 @@ impl ExternalRequests {
         requests.push((resource, record));
     }
 
-    /// Returns the two values of the header `name`, if `service` got the same write with each.
+    /// Returns the two values of the header `name`, if `service` got the same write with each. Its times may
+    /// differ, because a key that is derived from the whole body changes with them.
     pub(super) fn changed_header(
         &self,
         service: &DependencyName,
@@ -120,16 +122,14 @@ impl ExternalRequests {
         let writes = services.get(service)?.writes.iter();
         let mut keyed = writes.filter_map(|(record, headers)| {
             let (_, value) = headers.iter().find(|(own, _)| own == name)?;
-            Some((record, value))
+            let text = Value::from(record.fields.clone()).to_string();
+            Some((mask_timestamps(&text).into_owned(), value))
         });
-        while let Some((record, first)) = keyed.next() {
-            let mut later = keyed.clone();
-            if let Some((_, second)) = later.find(|(other, key)| *other == record && *key != first)
-            {
-                return Some([first.clone(), second.clone()]);
-            }
-        }
-        None
+        let mut first_keys = BTreeMap::new();
+        keyed.find_map(|(write, key)| {
+            let first = *first_keys.entry(write).or_insert(key);
+            (first != key).then(|| [first.clone(), key.clone()])
+        })
     }
 
     pub(super) fn stores(&self) -> Vec<Store> {

@@ -12,9 +12,9 @@ use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
 
 pub(super) const CAUSE: Cause = Cause {
-    proofs: &[Proof::Test(prove_by_poison), Proof::Window(prove)],
-    // The messages that it had prefetched are gone for the same reason.
-    supersedes: &[Shape::SharedFate],
+    proofs: &[Proof::Test(prove_by_vanishing), Proof::Window(prove)],
+    // A failed job, and the messages that it had prefetched, are gone for the same reason.
+    supersedes: &[Shape::SharedFate, Shape::FailureDropped],
     explain,
     fix,
 };
@@ -63,8 +63,8 @@ pub(super) fn early_removal<'a>(
     Some(later.filter(|_| is_recorded).unwrap_or(removal))
 }
 
-/// A poison message is gone after its first crash, because it had left its queue by then.
-fn prove_by_poison<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
+/// A message is gone after its first crash or refusal, because it had left its queue by then.
+fn prove_by_vanishing<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
     let example = window.example();
     let earlier = flow.up_to(example.test.site.crash_point()?)?;
     let is_removal = |call: &&FlowCall| matches!(call.kind, CallKind::Take | CallKind::Acknowledge);
@@ -74,7 +74,11 @@ fn prove_by_poison<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>>
         .skip(1)
         .find(|call| is_removal(call) || call.kind.is_delivery());
     let removal = latest.filter(is_removal)?;
-    let is_proven = example.test.fault == FaultKind::Poison
+    // A library acknowledges a failed job whatever its settings.
+    let is_refused = window.peers().any(super::failure_dropped::breaks_guarantee)
+        && example.test.fault.dooms_job()
+        && !flow.is_library_call(removal);
+    let is_proven = (example.test.fault == FaultKind::Poison || is_refused)
         && example.hits == 1
         && example.fate_of_target() == Some(Fate::Vanished);
     is_proven.then_some(Blame(Some(removal)))

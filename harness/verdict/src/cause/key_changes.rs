@@ -27,7 +27,10 @@ fn prove<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
 
 fn explain(subject: &Subject<'_>) -> String {
     let call = subject.call();
-    format!("the idempotency key changes: each attempt sends {call} with a new key")
+    let mut reasons = subject.window.example().reasons.iter();
+    let keys = reasons.find(|reason| reason.id == ReasonId::KeyChanged);
+    let keys = keys.map_or_default(|reason| format!("; {}", reason.text));
+    format!("the idempotency key changes: each attempt sends {call} with a new key{keys}")
 }
 
 fn fix(_: &Subject<'_>) -> String {

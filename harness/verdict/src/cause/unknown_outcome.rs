@@ -14,7 +14,11 @@ pub(super) fn offer_setting_aside(
     window: &Window<'_>,
     fix: Option<String>,
 ) -> Option<String> {
-    let mut tests = window.tests.iter();
+    // A job that cannot succeed is not repeated by its fix.
+    let mut tests = window
+        .tests
+        .iter()
+        .filter(|outcome| !outcome.test.fault.dooms_job());
     let Some(unknown) = tests.find(|outcome| flow.has_unknown_outcome(&outcome.test)) else {
         return fix;
     };

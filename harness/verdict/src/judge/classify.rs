@@ -76,6 +76,14 @@ impl Assessment {
         self.reasons.push(MarkReason::new(id, text));
     }
 
+    /// Adds messages that were wrongly set aside. Their dead letters are no sign that anything is stuck.
+    pub(crate) fn add_set_aside(&mut self, id: ReasonId, text: String) {
+        if self.reasons.is_empty() {
+            self.marks.retain(|mark| *mark != Mark::Stuck);
+        }
+        self.add(Mark::Lost, id, text);
+    }
+
     /// Adds a submission of a control run that was not accepted.
     pub fn add_rejection(&mut self, rejection: &Rejection) {
         let mark = match rejection.cause {

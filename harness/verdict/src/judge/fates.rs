@@ -151,11 +151,11 @@ pub(super) fn assess(
         Some(SetAside { count, place, .. }) if has_victim => {
             let text =
                 format!("{place}, and {count} were set aside in all, although only one is bad");
-            assessment.add(Mark::Lost, ReasonId::SharedFate, text);
+            assessment.add_set_aside(ReasonId::SharedFate, text);
         }
         Some(SetAside { place, .. }) => {
             let text = format!("{place}, although a later attempt could have succeeded");
-            assessment.add(Mark::Lost, ReasonId::SetAside, text);
+            assessment.add_set_aside(ReasonId::SetAside, text);
         }
         None if standing.settled.is_idle()
             && !standing.workload.owed(&standing.settled.state).is_empty() =>
