@@ -155,7 +155,7 @@ enum Command {
 /// The `--verbose` option of the commands that print SQL.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 struct VerboseArgument {
-    /// Show SQL statements in full
+    /// Show more detail, such as each test of an exploration and SQL statements in full
     #[arg(long, short)]
     verbose: bool,
 }

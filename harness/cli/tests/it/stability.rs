@@ -12,14 +12,12 @@ use rehearsal_run::Exit;
 use crate::reference::{harness_path, kebab_case, members};
 
 /// The constants that hold the version of a format.
-const VERSIONS: [(&str, &str); 11] = [
+const VERSIONS: [(&str, &str); 9] = [
     ("manifest/src/sample.rs", "VERSION"),
     ("gherkin/src/known_failures.rs", "VERSION"),
     ("verdict/src/report/gate.rs", "VERSION"),
-    ("verdict/src/rollout/report.rs", "VERSION"),
     ("mutate/src/accepted.rs", "VERSION"),
-    ("verdict/src/recording/mod.rs", "VERSION"),
-    ("verdict/src/rollout/recording.rs", "VERSION"),
+    ("verdict/src/journal.rs", "VERSION"),
     ("run/src/accepted.rs", "RUN_VERSION"),
     ("manifest/src/manifest/load.rs", "VERSION"),
     ("report/src/json.rs", "VERSION"),
@@ -27,7 +25,9 @@ const VERSIONS: [(&str, &str); 11] = [
 ];
 
 /// The types that appear in the stable JSON formats.
-const JSON_TYPES: [(&str, &str); 31] = [
+const JSON_TYPES: [(&str, &str); 33] = [
+    ("verdict/src/guarantees.rs", "struct GuaranteeReport"),
+    ("verdict/src/guarantees.rs", "enum GuaranteeResult"),
     ("report/src/json.rs", "struct SummaryFile"),
     ("report/src/json.rs", "struct SummaryEntry"),
     ("report/src/model/info.rs", "struct ScenarioInfo"),
