@@ -130,15 +130,22 @@ fn is_repeated_request(difference: &Difference) -> bool {
 
 /// The control runs decide this guarantee.
 fn lease(plan: &TestPlan) -> GuaranteeReport {
-    let coverage = &plan.coverage;
-    let (result, fact) = match coverage.longest_job {
+    let leases = plan.coverage.leases;
+    let (result, fact) = match leases.longest_job {
         None => (
             GuaranteeResult::NotTested,
             "no job was seen to hold a lease".to_owned(),
         ),
-        Some(time) if coverage.has_overrun => (
+        Some(time) if leases.has_overrun => (
             GuaranteeResult::Broken,
             format!("a job of {} outlasts its lease", describe(time)),
+        ),
+        Some(time) if leases.has_unknown_length => (
+            GuaranteeResult::PartlyTested,
+            format!(
+                "the longest job takes {}, and the length of its lease is not known",
+                describe(time)
+            ),
         ),
         Some(time) if time < Duration::from_secs(1) => (
             GuaranteeResult::Holds,
@@ -294,7 +301,7 @@ impl<'a> Tests<'a> {
             return format!("outlasts an outage of only {}", describe(time));
         }
         let with_victim = broken().find(|outcome| outcome.test.load().victim.is_some());
-        match with_victim.or(Some(&first).filter(|_| self.guarantee == Guarantee::Poison)) {
+        match with_victim.or((self.guarantee == Guarantee::Poison).then_some(&first)) {
             Some(outcome) if outcome.has_reason(ReasonId::SharedFate) => format!(
                 "{}, but good messages share its fate",
                 describe_victim(outcome)

@@ -8,6 +8,7 @@ use std::fs;
 use regex::Regex;
 use rehearsal_checker::check::{FindingKind, Rule};
 use rehearsal_run::Exit;
+use rehearsal_verdict::FaultKind;
 
 use crate::reference::{harness_path, kebab_case, members};
 
@@ -25,7 +26,7 @@ const VERSIONS: [(&str, &str); 9] = [
 ];
 
 /// The types that appear in the stable JSON formats.
-const JSON_TYPES: [(&str, &str); 33] = [
+const JSON_TYPES: [(&str, &str); 32] = [
     ("verdict/src/guarantees.rs", "struct GuaranteeReport"),
     ("verdict/src/guarantees.rs", "enum GuaranteeResult"),
     ("report/src/json.rs", "struct SummaryFile"),
@@ -45,7 +46,6 @@ const JSON_TYPES: [(&str, &str); 33] = [
     ("cli/src/cli/list.rs", "struct ListedScenario"),
     ("verdict/src/model/outcome.rs", "struct Outcome"),
     ("verdict/src/model/point.rs", "struct TestCase"),
-    ("verdict/src/model/fault_kind.rs", "enum FaultKind"),
     ("verdict/src/model/outcome.rs", "enum FollowUp"),
     ("verdict/src/model/mark.rs", "enum Mark"),
     ("mutate/src/results.rs", "struct Results"),
@@ -106,6 +106,8 @@ fn stable_interfaces_are_unchanged() {
     section(&mut text, "rule IDs", rules);
     let diagnostics = FindingKind::ALL.iter().map(|kind| kind.id().to_owned());
     section(&mut text, "diagnostic IDs", diagnostics);
+    let faults = FaultKind::ALL.map(|fault| fault.name().to_owned());
+    section(&mut text, "faults", faults);
     for (file, declaration) in JSON_TYPES {
         let heading = format!("{declaration} in {file}");
         section(&mut text, &heading, json_names(file, declaration));

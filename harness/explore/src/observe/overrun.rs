@@ -91,6 +91,7 @@ pub(super) fn measure(deployment: &Deployment, symptoms: &mut Symptoms) {
                 if let Some((lease, now)) = leases.remove(receipt.as_str()).zip(times.get(call)) {
                     let work = *now - lease.began;
                     symptoms.longest_job = symptoms.longest_job.max(Some(work));
+                    symptoms.has_unknown_lease |= lease.ends.is_none() && work > MARGIN;
                     if let Some(ends) = lease.ends.filter(|ends| *now > *ends + MARGIN) {
                         symptoms.overrun.get_or_insert(Overrun {
                             dependency: lease.dependency.to_string(),

@@ -14,7 +14,7 @@ use rehearsal_manifest::{Dependency, Manifest, nearest};
 
 use crate::behavior::workload::{Derived, Inputs, Workload, expected};
 use crate::compare::{Expected, FileBookkeeping, Filter, State};
-use crate::model::coverage::Coverage;
+use crate::model::coverage::{Coverage, Leases};
 use crate::model::error::JudgeError;
 use crate::model::flow::FlowCall;
 use crate::model::health::{Overrun, StackTrace};
@@ -288,8 +288,11 @@ impl Baseline {
         let symptoms = workloads()
             .flat_map(|workload| &workload.runs)
             .map(|run| &run.symptoms);
-        coverage.longest_job = symptoms.filter_map(|symptoms| symptoms.longest_job).max();
-        coverage.has_overrun = workloads().any(|workload| overrun(&workload.runs).is_some());
+        coverage.leases = Leases {
+            has_unknown_length: symptoms.clone().any(|symptoms| symptoms.has_unknown_lease),
+            longest_job: symptoms.filter_map(|symptoms| symptoms.longest_job).max(),
+            has_overrun: workloads().any(|workload| overrun(&workload.runs).is_some()),
+        };
         coverage.bookkeeping = self.filter.bookkeeping();
         coverage
             .bookkeeping

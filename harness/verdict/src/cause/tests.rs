@@ -560,6 +560,7 @@ fn the_order_of_the_table_chooses_no_cause() {
     outcome
         .reasons
         .push(MarkReason::new(ReasonId::NoTimeout, ""));
+    outcome.mark = Mark::Stuck;
     let outcomes = [outcome];
     let windows = windows(&calls, &outcomes);
     let chosen = |table: [_; 2]| {

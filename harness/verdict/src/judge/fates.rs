@@ -138,30 +138,30 @@ pub(super) fn assess(
             EndlessLoop::Uncounted => "and nothing durable counts its attempts",
             EndlessLoop::Unlimited => "and was still delivered again",
         };
-        let text = format!(
+        let reason = format!(
             "the message killed its worker {}, {end}",
             plural(hits, "time")
         );
-        assessment.add(Mark::Stuck, ReasonId::CrashLoop, text);
+        assessment.add(Mark::Stuck, ReasonId::CrashLoop, reason);
     }
     let set_aside = standing.allowances.set_aside.as_ref();
     let excess = set_aside.filter(|_| has_excess(judge, standing));
     let has_victim = test.load().victim.is_some() || test.fault == FaultKind::BadMessage;
     match excess {
         Some(SetAside { count, place, .. }) if has_victim => {
-            let text =
+            let reason =
                 format!("{place}, and {count} were set aside in all, although only one is bad");
-            assessment.add_set_aside(ReasonId::SharedFate, text);
+            assessment.add_set_aside(ReasonId::SharedFate, reason);
         }
         Some(SetAside { place, .. }) => {
-            let text = format!("{place}, although a later attempt could have succeeded");
-            assessment.add_set_aside(ReasonId::SetAside, text);
+            let reason = format!("{place}, although a later attempt could have succeeded");
+            assessment.add_set_aside(ReasonId::SetAside, reason);
         }
         None if standing.settled.is_idle()
             && !standing.workload.owed(&standing.settled.state).is_empty() =>
         {
-            let text = "the work of a message without a fault is missing";
-            assessment.add(Mark::Lost, ReasonId::SharedFate, text);
+            let reason = "the work of a message without a fault is missing";
+            assessment.add(Mark::Lost, ReasonId::SharedFate, reason);
         }
         None => {}
     }
@@ -178,8 +178,8 @@ pub(super) fn assess(
         )
     });
     if !pending.is_empty() {
-        let text = "the message is a dead letter, and its status does not show that";
-        assessment.add(Mark::WrongState, ReasonId::StaysPending, text);
+        let reason = "the message is a dead letter, and its status does not show that";
+        assessment.add(Mark::WrongState, ReasonId::StaysPending, reason);
     }
     pending
 }
@@ -230,32 +230,31 @@ pub(super) fn of_messages(
         Fate::Waiting
     };
     let owners: Vec<Vec<u32>> = damage.iter().filter(lacks_work).map(messages_in).collect();
+    let fate_of_target = || match set_aside {
+        _ if observed.injected.endless_loop.is_some() => Fate::Looping,
+        Some(_) => Fate::SetAside,
+        None if !settled.is_idle() && hits > 1 => Fate::Looping,
+        None if is_recorded && settled.is_idle() => Fate::Failed,
+        None if is_incomplete && (load.victim.is_some() || !owners.is_empty()) => unfinished,
+        None => Fate::Done,
+    };
+    let has_nameless_damage = || {
+        let owed = standing.workload.owed(&settled.state);
+        load.victim.is_none() && owners.iter().any(Vec::is_empty)
+            || owed.iter().any(|owed| messages_in(owed).is_empty())
+    };
     let fate = |number: u32| {
-        let is_hit = load.messages == 1 || load.victim == Some(number);
-        Some(match is_hit {
-            true if observed.injected.endless_loop.is_some() => Fate::Looping,
-            true if set_aside.is_some() => Fate::SetAside,
-            true if !settled.is_idle() && hits > 1 => Fate::Looping,
-            true if is_recorded && settled.is_idle() => Fate::Failed,
-            true if is_incomplete && (load.victim.is_some() || !owners.is_empty()) => unfinished,
-            true => Fate::Done,
-            false if set_aside.is_some() && named.contains(&number) => Fate::SetAside,
-            false if set_aside.is_some_and(|set_aside| set_aside.count > named.len().max(1)) => {
-                return None;
-            }
-            false if owners.iter().any(|owners| owners.contains(&number)) => unfinished,
-            false if load.victim.is_none() && owners.iter().any(Vec::is_empty) => return None,
-            false
-                if standing
-                    .workload
-                    .owed(&settled.state)
-                    .iter()
-                    .any(|owed| messages_in(owed).is_empty()) =>
-            {
-                return None;
-            }
-            false => Fate::Done,
-        })
+        if load.messages == 1 || load.victim == Some(number) {
+            Some(fate_of_target())
+        } else if set_aside.is_some() && named.contains(&number) {
+            Some(Fate::SetAside)
+        } else if set_aside.is_some_and(|set_aside| set_aside.count > named.len().max(1)) {
+            None
+        } else if owners.iter().any(|owners| owners.contains(&number)) {
+            Some(unfinished)
+        } else {
+            (!has_nameless_damage()).then_some(Fate::Done)
+        }
     };
     (1..=load.messages).map(fate).collect()
 }

@@ -20,6 +20,17 @@ use crate::model::reuse::Reuse;
 /// What is not compared if the processes run in containers.
 pub const CONTAINER_FILES: &str = "files in containers, outside `${scratch}`";
 
+/// What the control runs show about leases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leases {
+    /// The longest time for which a job has held one.
+    pub longest_job: Option<Duration>,
+    /// Whether a job has run for seconds under one whose length only the system knows.
+    pub has_unknown_length: bool,
+    /// Whether a job has outlasted its lease, which `explore.may_fail` accepts.
+    pub has_overrun: bool,
+}
+
 /// What an exploration compared and what it left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
@@ -53,12 +64,8 @@ pub struct Coverage {
     /// Whether the processes ran in containers, whose own files are not compared.
     #[serde(default)]
     pub has_containers: bool,
-    /// The longest time for which a job has held a lease in the control runs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub longest_job: Option<Duration>,
-    /// Whether a job has outlasted its lease there, which `explore.may_fail` accepts.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_overrun: bool,
+    #[serde(default)]
+    pub leases: Leases,
     /// The job types that ran, and those that did not.
     pub jobs: JobCoverage,
     /// The results that come from earlier runs.

@@ -222,6 +222,9 @@ pub struct Symptoms {
     /// The longest time from a delivery with a lease to its acknowledgment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub longest_job: Option<Duration>,
+    /// Whether a job has run for seconds under a lease whose length only the system knows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unknown_lease: bool,
 }
 
 /// A job that has run for longer than its lease.
