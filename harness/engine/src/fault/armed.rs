@@ -231,18 +231,8 @@ impl Faults {
     /// Describes the outages that will start or end without a scenario step. The system is not idle
     /// while any of these outages remains.
     pub(crate) fn temporary_outages(&self) -> Vec<String> {
-        let is_timed = |armed: &ArmedFault| {
-            armed
-                .next_triggers()
-                .iter()
-                .any(|next| next.time().is_some())
-        };
-        let temporary = self.outages().filter(|(armed, _)| {
-            is_timed(armed)
-                || armed.phase == Phase::Restarting
-                || (armed.is_active() && armed.fault.effect.needs_dedicated_server())
-        });
-        temporary
+        self.outages()
+            .filter(|(armed, _)| armed.is_timed() || armed.stops_server())
             .map(|(armed, _)| armed.fault.to_string())
             .collect()
     }
@@ -305,6 +295,18 @@ impl Faults {
 }
 
 impl ArmedFault {
+    /// Returns whether a timer will start or end the fault.
+    pub(crate) fn is_timed(&self) -> bool {
+        let mut triggers = self.next_triggers().iter();
+        triggers.any(|next| next.time().is_some())
+    }
+
+    /// Returns whether the fault has killed or frozen a server that does not answer again yet.
+    pub(crate) fn stops_server(&self) -> bool {
+        self.phase == Phase::Restarting
+            || (self.is_active() && self.fault.effect.needs_dedicated_server())
+    }
+
     pub(crate) fn is_active(&self) -> bool {
         self.phase == Phase::Active
     }

@@ -12,6 +12,9 @@
 //! stage hit. A *timer* is a periodic task that the manifest lists under `background`. A *tick* is
 //! one run of that task. A timer's *backlog* is the number of items that it still has to process.
 //!
+//! The wait outlasts a timed outage, and skips a visibility timeout that is all that the system waits
+//! for. During an outage that only a step ends, a system whose consumers have paused is idle too.
+//!
 //! An accepted message can be unfinished and yet in no queue. The wait continues while it could
 //! still finish, up to the time limit. Without terminal states, no message ever finishes. The wait
 //! then ends when the processes make only routine calls, such as heartbeats.
@@ -23,7 +26,8 @@ use std::time::Duration;
 use rehearsal_checker::check::{Ledger, ORPHANED_ATTEMPTS};
 use rehearsal_checker::history::{CountSource, Event};
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::ids::{DependencyName, Incarnation};
+use rehearsal_clock::Time;
+use rehearsal_core::ids::{DependencyName, Incarnation, MessageName};
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Backlog, Manifest};
 use tokio::time::Instant;
@@ -33,6 +37,7 @@ use super::consumption::ConsumptionMode;
 use super::coordinator::{CONSUMER_IDLE_AFTER, Coordinator, TIMER_IDLE_AFTER};
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
+use super::idle_deadline::IdleDeadline;
 use super::idle_report::IdleReport;
 use super::not_idle::{IdleError, NotIdle, ProgressStatus};
 use super::observer::Observer;
@@ -42,6 +47,7 @@ use super::progress::Progress;
 use super::queue_admin::{QueueAdmin, QueueTotals};
 use super::resources::Resources;
 use super::settling::SettleTimer;
+use super::timekeeper::Timekeeper;
 use rehearsal_core::evidence::Reason;
 
 /// How often to check the queues while no new history entries arrive.
@@ -54,6 +60,9 @@ const MIN_PAUSE: Duration = Duration::from_millis(4);
 /// The pause between two checks grows as the wait goes on. It is the time waited so far divided by
 /// this number, but at most [`POLL_INTERVAL`].
 const PAUSE_DIVISOR: u32 = 100;
+
+/// The time to skip between two checks during a timed outage.
+const OUTAGE_SLICE: Duration = Duration::from_secs(2);
 
 /// Waits until the system has no work left to do on its own.
 pub(super) struct IdleWaiter {
@@ -103,21 +112,19 @@ impl IdleWaiter {
     ///
     /// The inner error means that the system did not become idle. The outer error means that the
     /// harness could not check it, for example because a process could not be started.
-    pub(super) async fn wait(&self) -> Result<Result<(), IdleError>, RehearsalError> {
+    pub(super) async fn wait(
+        &self,
+        keeper: &Timekeeper,
+    ) -> Result<Result<(), IdleError>, RehearsalError> {
         let timeout = self.manifest.limits.idle;
         let started = Instant::now();
-        // The deadline is extended while the system makes progress. `max_deadline` limits the
-        // extension, so that the wait ends before the scenario step times out.
-        let step = self.manifest.limits.step.mul_f64(0.9);
-        let max_deadline = started + (2 * timeout).min(step).max(timeout);
-        // While a process is still starting, the deadline can be extended further.
-        let max_start_deadline = started + step.max(timeout);
-        let mut deadline = started + timeout;
+        let mut deadline = IdleDeadline::new(timeout, self.manifest.limits.step, started);
         let last_effect = || self.coordinator.pending_work().last_effect();
         let mut effect = last_effect();
         let mut watch = self.coordinator.history().watch();
         let mut progress = Progress::new();
         let mut released = BTreeSet::new();
+        let mut returned = BTreeSet::new();
         let mut settling = SettleTimer::new(self.manifest.settle, effect, started);
         loop {
             // Mark the history as seen before the checks. An entry that arrives during them then
@@ -126,7 +133,7 @@ impl IdleWaiter {
             let latest_effect = last_effect();
             if latest_effect > effect {
                 effect = latest_effect;
-                deadline = (Instant::now() + timeout).min(max_deadline);
+                deadline.record_effect(Instant::now());
             }
             if let Some(error) = self.processes.failure() {
                 return Err(ProcessError::Failed(error).into());
@@ -135,7 +142,8 @@ impl IdleWaiter {
                 return Ok(Err(error));
             }
             let before = self.coordinator.history().last();
-            let mut reasons = match self.reasons(&mut progress).await {
+            let quiet = deadline.quiet(Instant::now());
+            let mut reasons = match self.reasons(&mut progress, quiet).await {
                 Ok(reasons) => reasons,
                 // An outage may kill a server while the harness is querying it.
                 Err(error) => match self.coordinator.outages().temporary_outages().pop() {
@@ -149,11 +157,22 @@ impl IdleWaiter {
                 .read(|entries| progress.read(entries));
             let start = self.pending_start(&progress, &reasons);
             if start.is_some() || self.coordinator.outages().is_restarting() {
-                deadline = deadline.max((Instant::now() + timeout).min(max_start_deadline));
+                deadline.postpone(Instant::now());
+            }
+            self.pass_timed_outage(keeper, &mut deadline).await;
+            // One reading decides both, so that the wait cannot time out just after a skip was not due.
+            let now = Instant::now();
+            if deadline.may_skip(now)
+                && self
+                    .skip_timeouts(keeper, &deadline, &reasons, &mut returned)
+                    .await
+            {
+                deadline.record_skip(Instant::now());
+                continue;
             }
             // If a queue table is ahead of the history, a commit is about to be recorded.
             let ahead = reasons.is_empty() && self.is_table_ahead_of_history().await;
-            let timed_out = Instant::now() >= deadline;
+            let timed_out = now >= deadline.at();
             // The system counts as idle only if the history did not change during the check. A
             // consumer that polls in a tight loop would prevent that forever. Once the deadline has
             // passed, ignore the calls that had no effect.
@@ -169,7 +188,7 @@ impl IdleWaiter {
                     self.record_idle().await?;
                     return Ok(Ok(()));
                 }
-                let until = deadline.min(Instant::now() + 5 * POLL_INTERVAL);
+                let until = deadline.at().min(Instant::now() + 5 * POLL_INTERVAL);
                 let _ = tokio::time::timeout_at(until, watch.changed()).await;
                 continue;
             }
@@ -177,15 +196,9 @@ impl IdleWaiter {
             // Without a reason, the history has only changed during the check, so the check is
             // repeated.
             if timed_out && !reasons.is_empty() {
-                log_timeout(&reasons);
                 let starting = start.map(|seq| ProgressStatus::Progressing { seq });
-                let not_idle = NotIdle {
-                    timeout,
-                    progress: starting.unwrap_or_else(|| progress.status(timeout)),
-                    active_faults: self.observer.active_faults(),
-                    reasons: self.report.explain(reasons),
-                };
-                return Ok(Err(Box::new(not_idle).into()));
+                let progress = starting.unwrap_or_else(|| progress.status(timeout));
+                return Ok(Err(self.not_idle(reasons, progress)));
             }
             self.release_stale_polls(&reasons, &mut released).await?;
             tokio::time::sleep((started.elapsed() / PAUSE_DIVISOR).clamp(MIN_PAUSE, POLL_INTERVAL))
@@ -194,9 +207,110 @@ impl IdleWaiter {
                 _ = watch.changed() => {}
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 // A deadline in the past would end this wait at once in every round.
-                () = tokio::time::sleep_until(deadline), if !timed_out => {}
+                () = tokio::time::sleep_until(deadline.at()), if !timed_out => {}
             }
         }
+    }
+
+    fn not_idle(&self, reasons: Vec<Reason>, progress: ProgressStatus) -> IdleError {
+        log_timeout(&reasons);
+        let not_idle = NotIdle {
+            timeout: self.manifest.limits.idle,
+            progress,
+            active_faults: self.observer.active_faults(),
+            reasons: self.report.explain(reasons),
+        };
+        Box::new(not_idle).into()
+    }
+
+    /// Keeps a timed outage from using up the time limit, and skips a part of it if there is a clock.
+    async fn pass_timed_outage(&self, keeper: &Timekeeper, deadline: &mut IdleDeadline) {
+        if self.coordinator.outages().has_timed_outage() {
+            if keeper.time().clock().is_some() {
+                keeper.pass(OUTAGE_SLICE).await;
+            }
+            deadline.postpone(Instant::now());
+        }
+    }
+
+    /// Skips to the end of the visibility timeouts that are all that the system waits for. Returns
+    /// whether there were any. Without a clock, the harness ends them early instead.
+    ///
+    /// A finished message comes back only once, and is then added to `returned`. A worker that never
+    /// deletes it would otherwise go on until the step times out.
+    async fn skip_timeouts(
+        &self,
+        keeper: &Timekeeper,
+        deadline: &IdleDeadline,
+        reasons: &[Reason],
+        returned: &mut BTreeSet<MessageName>,
+    ) -> bool {
+        let (deliveries, remaining): (Vec<Delivery>, Vec<Duration>) =
+            self.report.awaited_timeouts(reasons).into_iter().unzip();
+        let Some(first) = remaining.into_iter().min() else {
+            return false;
+        };
+        let finished = deliveries.iter().filter(|one| self.is_finished(one));
+        let finished: BTreeSet<_> = finished.filter_map(|one| one.message.clone()).collect();
+        if !finished.is_disjoint(returned) {
+            return false;
+        }
+        returned.extend(finished);
+        match keeper.time() {
+            Time::Real => (self.coordinator.redelivery().expire_now(deliveries).await).is_ok(),
+            // A scenario that asks for a clock may measure the timeout, so it must not be shortened.
+            Time::Blocked(_) | Time::Skipping(_) => {
+                let passed = tokio::time::timeout_at(deadline.max(), keeper.pass(first));
+                passed.await.is_ok()
+            }
+        }
+    }
+
+    /// Returns whether the message of `delivery` has reached a terminal state.
+    fn is_finished(&self, delivery: &Delivery) -> bool {
+        self.observer.ledger(|ledger| {
+            let message = delivery.message.as_ref();
+            let account = message.and_then(|message| ledger.accounts.get(message));
+            account.is_some_and(|account| !account.terminals.is_empty())
+        })
+    }
+
+    /// Returns whether the consumers of a quiet system take no messages. Without `consumption` in the
+    /// manifest, that shows in a consumer that no longer polls, or in a message that waits for one.
+    pub(super) async fn is_paused(&self) -> Result<bool, RehearsalError> {
+        if self.manifest.consumption.is_some() {
+            return self.consumption.is_paused_indefinitely().await;
+        }
+        let mut reasons = self.coordinator.pending_work().reasons(&[]);
+        reasons.extend(self.unsettled_queues().await?);
+        Ok(reasons.iter().any(|reason| {
+            matches!(
+                reason,
+                Reason::NotPolled {
+                    observed_before: true,
+                    ..
+                } | Reason::Queue { visible: 1.., .. }
+            )
+        }))
+    }
+
+    /// Returns whether the consumers will stay paused until a scenario step acts. `others` has the pending
+    /// work other than polls and queues, and `quiet` is the time since the last effect.
+    async fn stays_paused(
+        &self,
+        others: &[Reason],
+        quiet: Duration,
+    ) -> Result<bool, RehearsalError> {
+        let is_possible = if self.manifest.consumption.is_some() {
+            others.is_empty()
+        } else {
+            // A worker may keep the messages that it has, and wait for the dependency.
+            let is_kept = |reason: &Reason| matches!(reason, Reason::InFlight { .. });
+            others.iter().all(is_kept)
+                && quiet >= CONSUMER_IDLE_AFTER.min(self.manifest.limits.idle / 2)
+                && self.coordinator.outages().has_indefinite_outage_for_all()
+        };
+        Ok(is_possible && self.is_paused().await?)
     }
 
     /// Returns the number of the `Started` history entry of a process that is still starting.
@@ -234,11 +348,15 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Returns the reasons why the system is not idle now.
+    /// Returns the reasons why the system is not idle now, `quiet` after its last effect.
     ///
     /// The list can be incomplete. Queues, stored jobs and backlogs are checked in that order, and
     /// each only if no reason has been found before it.
-    async fn reasons(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
+    async fn reasons(
+        &self,
+        progress: &mut Progress,
+        quiet: Duration,
+    ) -> Result<Vec<Reason>, RehearsalError> {
         let starting = self.processes.starting();
         let mut reasons = self.coordinator.pending_work().reasons(&starting);
         self.end_dead_lettered_deliveries(&reasons).await?;
@@ -259,7 +377,7 @@ impl IdleWaiter {
                 .pending_work()
                 .reasons_while_paused(&starting);
             while_paused.retain(|reason| !idle.contains(reason));
-            if while_paused.is_empty() && self.consumption.is_paused_indefinitely().await? {
+            if self.stays_paused(&while_paused, quiet).await? {
                 reasons.clear();
             }
         }
@@ -274,15 +392,8 @@ impl IdleWaiter {
     async fn end_dead_lettered_deliveries(&self, reasons: &[Reason]) -> Result<(), RehearsalError> {
         let pending = self.coordinator.pending_work();
         let is_abandoned = |delivery: &Delivery| {
-            let is_finished = self.observer.ledger(|ledger| {
-                let account = delivery
-                    .message
-                    .as_ref()
-                    .and_then(|message| ledger.accounts.get(message));
-                account.is_some_and(|account| !account.terminals.is_empty())
-            });
             // A slow job can outlast its last visibility timeout, and must still be waited for.
-            let quiet = if is_finished {
+            let quiet = if self.is_finished(delivery) {
                 TIMER_IDLE_AFTER
             } else {
                 CONSUMER_IDLE_AFTER

@@ -82,6 +82,33 @@ impl IdleReport {
         })
     }
 
+    /// Returns the deliveries whose visibility timeouts are all that the system waits for, each with
+    /// the time that remains. The list is empty if any of `reasons` has another cause.
+    pub(super) fn awaited_timeouts(&self, reasons: &[Reason]) -> Vec<(Delivery, Duration)> {
+        let pending = self.coordinator.pending_work();
+        let invisible = reasons.iter().map(|one| pending.invisible_deliveries(one));
+        let invisible: Vec<_> = invisible.collect();
+        self.coordinator.history().read(|entries| {
+            let index = HistoryIndex::new(&self.manifest, entries);
+            let is_awaited = |(reason, deliveries): (&Reason, &Vec<Delivery>)| {
+                self.time_until_visible(&index, reason, deliveries)
+                    .is_some()
+            };
+            if !reasons.iter().zip(&invisible).all(is_awaited) {
+                return Vec::new();
+            }
+            let with_time = |delivery: Delivery| {
+                let remaining = self.remaining_timeout(&index, &delivery)?;
+                Some((delivery, remaining))
+            };
+            invisible
+                .into_iter()
+                .flatten()
+                .filter_map(with_time)
+                .collect()
+        })
+    }
+
     /// Returns how long the system must wait for a visibility timeout to expire. Returns `None` if
     /// the system is waiting for a process instead. `invisible` contains the deliveries that
     /// `reason` refers to.

@@ -23,6 +23,7 @@ mod external_requests;
 mod files;
 mod forwarders;
 mod idle;
+mod idle_deadline;
 mod idle_report;
 mod index;
 mod messages;
@@ -1030,6 +1031,14 @@ impl Rehearsal {
         self.idle.pending_work().await
     }
 
+    /// Returns whether the consumers of an idle system take no messages.
+    ///
+    /// # Errors
+    /// Fails if the consumption mode or a queue cannot be read.
+    pub async fn is_paused(&self) -> Result<bool, RehearsalError> {
+        self.idle.is_paused().await
+    }
+
     /// Records that the system is idle, and counts the totals for the checker.
     ///
     /// # Errors
@@ -1343,7 +1352,7 @@ impl Rehearsal {
         {
             return Ok(Ok(snapshot.clone()));
         }
-        if let Err(not_idle) = self.idle.wait().await? {
+        if let Err(not_idle) = self.idle.wait(&self.timekeeper).await? {
             return Ok(Err(not_idle));
         }
         let snapshot = self.accounting.take_snapshot().await?;

@@ -241,10 +241,10 @@ impl Timekeeper {
     fn followers(&self) -> Option<Vec<i32>> {
         let coordinator = &self.coordinator;
         let survey = self.coordinator.call_survey();
-        // The harness times starts, faults and outages in real time.
+        // The harness times starts and faults in real time, and a stopped server misses a step.
         let is_acting = self.processes.need_real_time()
             || coordinator.log().has_faults_in_progress()
-            || !coordinator.outages().temporary_outages().is_empty();
+            || coordinator.outages().has_stopped_server();
         if is_acting
             || survey
                 .latest_login()

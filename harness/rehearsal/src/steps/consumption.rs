@@ -8,11 +8,13 @@ use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{MessageName, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, HoldCondition, Point};
+use rehearsal_engine::rehearsal::{Blame, IdleError};
 use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
 use rehearsal_manifest::Manifest;
 
 use super::count::Count;
 use super::parameters::Frequency;
+use super::world::not_idle_error;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
 pub(super) const MODE_BECOMES: &str = "consumption becomes {string}";
@@ -115,7 +117,31 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
                 })
             })
             .with_check(manifest, check_has_mode),
+        StepDefinition::then("consumption pauses")
+            .with_synonyms("paused pause stops receiving polling circuit breaker")
+            .doc(
+                "Waits until the system is idle, then checks that its consumers take no messages. \
+                 Without `consumption` in the manifest, the traffic decides.",
+            )
+            .example("Then consumption pauses")
+            .run(check_paused),
     ]
+}
+
+async fn check_paused(world: &mut ScenarioWorld) -> StepResult {
+    world.check_queues_observable()?;
+    let rehearsal = world.running().await?;
+    let snapshot = rehearsal.snapshot().await;
+    let problem = match snapshot.map_err(StepError::harness_error)? {
+        Ok(_) if (rehearsal.is_paused().await).map_err(StepError::harness_error)? => return Ok(()),
+        Ok(_) => "its consumers have taken every message, and wait for more".to_owned(),
+        // The outage would excuse a timeout, but it is the very thing that must make the system quiet.
+        Err(IdleError::NotIdle(busy)) if busy.blame() == Blame::System => busy.to_string(),
+        Err(other) => return Err(not_idle_error(&other)),
+    };
+    Err(StepError::failed(format!(
+        "consumption did not pause: {problem}"
+    )))
 }
 
 pub(super) fn counts() -> Vec<Step> {
@@ -236,7 +262,8 @@ fn check_has_mode(manifest: &Manifest, mode: String) -> StepResult {
         return Ok(());
     }
     let error = StepError::invalid(format!("cannot tell whether consumption is {mode:?}"));
-    Err(error.with_help("define `consumption.mode` in the manifest"))
+    Err(error
+        .with_help("define `consumption.mode` in the manifest, or write `Then consumption pauses`"))
 }
 
 fn check_barrier_size(messages: usize) -> StepResult {

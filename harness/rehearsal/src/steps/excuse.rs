@@ -71,7 +71,8 @@ pub(super) fn to_evidence(excuses: LooseEnds, result: &CheckResult) -> Vec<Evide
     });
     let outages = excuses.outages.into_iter().map(|outage| {
         let help =
-            "end it with an `until` row that is reached, or with a step that says `recovers`";
+            "end it with an `until` row that is reached, or with a step that says `recovers`; if \
+             its time cannot be skipped, it must be shorter than `limits.step`";
         with_help(format!("the outage `{outage}` never ended"), help)
     });
     unfired.chain(stopped).chain(outages).collect()

@@ -377,7 +377,14 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    fn parse(text: &str) -> Option<Self> {
+    pub(super) fn duration(&self) -> Option<std::time::Duration> {
+        match self.until {
+            Some(Trigger::Time(duration)) => Some(duration),
+            _ => None,
+        }
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
         static REQUESTS_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(REQUESTS));
         static ENDING: LazyLock<Regex> =
             LazyLock::new(|| anchored(&format!("(.+?){THEN_SUCCEEDS}")));

@@ -7,10 +7,10 @@ use futures::future::OptionFuture;
 use rehearsal_core::ids::StageName;
 use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{Passed, Rehearsal, RehearsalError, Stride, WaitOptions};
-use rehearsal_gherkin::{Arguments, StepDefinition, StepError, StepKind, Value};
+use rehearsal_gherkin::{Arguments, StepDefinition, StepError, StepKind, Table, Value};
 use rehearsal_manifest::Manifest;
 
-use super::parameters::Occurrences;
+use super::parameters::{Extent, Occurrences};
 use super::world::not_idle_error;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
@@ -134,12 +134,39 @@ pub(super) fn live_steps() -> Vec<Step> {
 }
 
 /// Returns whether a step lets so much time pass that its scenario needs a clock.
-pub(super) fn needs_clock(manifest: &Manifest, expression: &str, arguments: &Arguments) -> bool {
-    let is_long =
-        |value: &Value| matches!(value, Value::Duration(value) if *value >= manifest.limits.step);
+pub(super) fn needs_clock(
+    manifest: &Manifest,
+    expression: &str,
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> bool {
+    let limits = &manifest.limits;
+    let has_duration = |least: Duration| {
+        let mut values = arguments.values().iter();
+        values.any(|value| matches!(value, Value::Duration(value) if *value >= least))
+    };
     let awaits_message =
         expression.contains("{message") && expression.ends_with("within {duration}");
-    (expression == PASSES || awaits_message) && arguments.values().iter().any(is_long)
+    if expression == PASSES || awaits_message {
+        return has_duration(limits.step);
+    }
+    // Without a clock, a long visibility timeout is ended early, and these steps would measure that.
+    if expression.contains("no sooner than") || expression.ends_with("{duration} apart") {
+        return has_duration(limits.idle);
+    }
+    expression.contains("{extent}")
+        && outage_times(arguments, table).any(|time| time >= limits.idle)
+}
+
+/// Returns the times after which the outage of a step starts or ends.
+fn outage_times(arguments: &Arguments, table: Option<&Table>) -> impl Iterator<Item = Duration> {
+    let extents = arguments.values().iter().filter_map(|value| match value {
+        Value::Text(text) => Extent::parse(text)?.duration(),
+        _ => None,
+    });
+    let rows = table.and_then(Table::pairs).unwrap_or_default().into_iter();
+    let rows = rows.filter(|(name, _)| ["from", "until"].contains(name));
+    extents.chain(rows.filter_map(|(_, value)| rehearsal_core::duration::parse(value).ok()))
 }
 
 /// Returns whether a step that waits for `duration` skips that time.

@@ -683,7 +683,7 @@ impl World for ScenarioWorld {
         let _ = self.watch_calls(expression, arguments, table);
         let counted = counted_dependencies(self.manifest(), expression, arguments, table);
         self.counted.extend(counted);
-        if needs_clock(self.manifest(), expression, arguments) && !self.info.real_time {
+        if needs_clock(self.manifest(), expression, arguments, table) && !self.info.real_time {
             self.plan.enable_clock();
         }
         if STOPS_SERVER.contains(&expression) {

@@ -361,11 +361,15 @@ impl FaultSchedule {
             return;
         }
         let first: Option<Duration> = armed.next_triggers().iter().filter_map(Trigger::time).min();
-        let Some(time) = first else { return };
+        let Some(length) = first else { return };
         // Use a weak reference, so that the timer does not keep a finished rehearsal in memory.
         let schedule = Weak::clone(&self.this);
+        let time = self.shared.time().clone();
+        let deadline = time.now() + length;
         tokio::spawn(async move {
-            tokio::time::sleep(time).await;
+            time.sleep_exactly_until(deadline).await;
+            // A listener takes real time to change, and a skip would lengthen the phase.
+            let _hold = time.hold();
             if let Some(schedule) = schedule.upgrade() {
                 schedule.advance(id, phase).await;
             }

@@ -220,6 +220,32 @@ impl Outages {
         self.shared.state().faults.temporary_outages()
     }
 
+    /// Returns whether a timer will start or end an outage.
+    pub(crate) fn has_timed_outage(&self) -> bool {
+        let state = self.shared.state();
+        let mut outages = state.faults.outages();
+        outages.any(|(armed, _)| armed.is_timed())
+    }
+
+    /// Returns whether an outage has killed or frozen a server.
+    pub(crate) fn has_stopped_server(&self) -> bool {
+        let state = self.shared.state();
+        let mut outages = state.faults.outages();
+        outages.any(|(armed, _)| armed.stops_server())
+    }
+
+    /// Returns whether an outage affects all messages, and lasts until a scenario step ends it.
+    pub(crate) fn has_indefinite_outage_for_all(&self) -> bool {
+        let state = self.shared.state();
+        let mut outages = state.faults.outages();
+        outages.any(|(armed, calls)| {
+            armed.is_active()
+                && armed.fault.until.is_empty()
+                && armed.fault.scope.messages.named().is_empty()
+                && calls.one_in.is_none()
+        })
+    }
+
     /// Returns whether a killed server is being restarted.
     pub(crate) fn is_restarting(&self) -> bool {
         let state = self.shared.state();
