@@ -294,8 +294,13 @@ impl TerminalStages {
             let Some(deletion) = deletion_of(stage) else {
                 continue;
             };
+            // A replay is meant to undo the terminal state.
+            let replay = manifest.replay.as_ref();
+            let replay = replay.and_then(|replay| text_of(manifest.stages.get(replay)?));
             let is_delete = |statement: &&dyn DurableStatement| {
-                statement.rows_written() != Some(0) && statement.sql().find(&deletion).is_some()
+                statement.rows_written() != Some(0)
+                    && statement.sql().find(&deletion).is_some()
+                    && replay.is_none_or(|replay| statement.sql().find(replay).is_none())
             };
             for statement in reply.durable_statements().filter(is_delete) {
                 let named = messages_of(&statement.values());
