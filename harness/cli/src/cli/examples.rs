@@ -64,7 +64,8 @@ Examples:
 pub(super) const SCENARIO: &str = "\
 Examples:
   rehearse scenario                    Write the findings of the latest run as scenarios
-  rehearse scenario --point 5f0c21ab   Write one of them";
+  rehearse scenario --point 5f0c21ab   Write one of them
+  rehearse scenario --acceptance       Write the five acceptance tests";
 
 pub(super) const LSP: &str = "\
 Example:

@@ -1,4 +1,4 @@
-//! `rehearse scenario`: writes the findings of an exploration as a feature file.
+//! `rehearse scenario`: writes the findings of an exploration, or the acceptance tests, as a feature file.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -24,6 +24,9 @@ pub(super) struct ScenarioArguments {
     /// Write only the finding whose `rerun:` line has this ID [default: all findings of the application]
     #[arg(long, value_name = "ID")]
     point: Option<String>,
+    /// Write the five acceptance tests instead, by default to features/acceptance.feature
+    #[arg(long, conflicts_with_all = ["run", "point"])]
+    acceptance: bool,
     /// Feature file to create [default: features/finding-ID.feature next to the manifest]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -38,6 +41,9 @@ pub(super) fn scenario(
 ) -> Result<Exit, CommandError> {
     let suite = application.suite(&arguments.manifest.path());
     let suite = suite.map_err(CommandError::invalid)?;
+    if arguments.acceptance {
+        return write_acceptance_tests(arguments, console);
+    }
     let chosen = choose_findings(arguments)?;
     let name = format!("finding-{}.feature", chosen[0].tests[0].id());
     let default = || arguments.manifest.sibling(FEATURES).join(name);
@@ -65,14 +71,6 @@ pub(super) fn scenario(
             .chain(fixtures.values())
             .collect::<Vec<_>>(),
     )?;
-    let run = command_line(
-        "run",
-        &[
-            vec![path.display().to_string()],
-            arguments.manifest.to_args(),
-        ]
-        .concat(),
-    );
     let count = plural(chosen.len(), "scenario");
     console.print(&format!("wrote {count} to {}\n", path.display()));
     for (name, (file, _)) in &fixtures {
@@ -82,8 +80,37 @@ pub(super) fn scenario(
             file.display()
         ));
     }
-    console.print(&format!("run it: {run}\n"));
+    print_how_to_run(&path, arguments, console);
     Ok(Exit::Passed)
+}
+
+fn write_acceptance_tests(
+    arguments: &ScenarioArguments,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let default = || {
+        arguments
+            .manifest
+            .sibling(FEATURES)
+            .join("acceptance.feature")
+    };
+    let path = arguments.output.clone().unwrap_or_else(default);
+    create_all(&[&(path.clone(), include_str!("acceptance.feature").to_owned())])?;
+    console.print(&format!(
+        "wrote the five acceptance tests to {}\n",
+        path.display()
+    ));
+    print_how_to_run(&path, arguments, console);
+    Ok(Exit::Passed)
+}
+
+fn print_how_to_run(path: &Path, arguments: &ScenarioArguments, console: &mut Console) {
+    let words = [
+        vec![path.display().to_string()],
+        arguments.manifest.to_args(),
+    ]
+    .concat();
+    console.print(&format!("run it: {}\n", command_line("run", &words)));
 }
 
 /// Returns the sample `name` in a form that a person can review.

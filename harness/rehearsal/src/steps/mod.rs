@@ -1,6 +1,7 @@
 //! The built-in step definitions. Each one parses its arguments and calls into
 //! [`rehearsal_engine::rehearsal`].
 
+mod acceptance;
 mod allowance;
 mod call_count;
 mod call_pattern;
@@ -189,6 +190,8 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("calls", request::contents(manifest)),
         ("operator", operator::definitions()),
         ("operator", observation::idle_steps()),
+        ("acceptance tests", acceptance::faults()),
+        ("acceptance tests", acceptance::definitions(manifest)),
         ("exploration", exploration::definitions(manifest)),
     ];
     groups.into_iter().flat_map(|(heading, definitions)| {

@@ -82,7 +82,7 @@ pub(super) fn definitions() -> Vec<Step> {
     ]
 }
 
-async fn run_command(
+pub(super) async fn run_command(
     world: &mut ScenarioWorld,
     command: &str,
     message: Option<&MessageName>,

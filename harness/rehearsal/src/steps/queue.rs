@@ -103,6 +103,17 @@ pub(super) fn conditions(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
+/// Waits until the system is idle, and checks that `place` holds `message`.
+pub(super) async fn check_holds(
+    world: &mut ScenarioWorld,
+    place: Place,
+    message: MessageName,
+) -> StepResult {
+    let target = MessageFilter::Only(vec![message]);
+    let expectation = Expectation::new(world.manifest(), place, Count::SOME, target)?;
+    check(world, expectation).await
+}
+
 /// Adds each wording as an alias: by itself, before a table, and with its content in the sentence.
 fn with_content(mut definition: StepDefinition, wordings: &[String]) -> StepDefinition {
     for wording in wordings {
