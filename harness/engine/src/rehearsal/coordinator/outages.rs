@@ -78,7 +78,6 @@ impl Outages {
                     .record_unconfirmed(id, format!("`{name}` has no dedicated server"));
             }
             (Effect::Refuse, _) if fault.scope.is_whole_dependency() => {
-                self.sync_listeners().await;
                 self.probe_refusal(id, calls).await;
             }
             (Effect::Reset, _) if fault.scope.is_whole_dependency() => {
@@ -126,6 +125,8 @@ impl Outages {
 
     /// Makes each proxy listener refuse or accept connections, as the active outages require.
     pub(super) async fn sync_listeners(&self) {
+        // The state changes before the listeners do, so a second caller must wait for the first.
+        let _switching = self.shared.switching.lock().await;
         let listeners = self.shared.state().update_listeners();
         for (listener, refuses) in listeners {
             if refuses {
@@ -185,6 +186,7 @@ impl Outages {
     /// Tries to connect to each affected listener, and records it if the connection is not refused.
     async fn probe_refusal(&self, id: FaultId, calls: &CallFilter) {
         let listeners = self.shared.state().connections.listeners_for(calls);
+        self.sync_listeners().await;
         for (address, _) in listeners {
             let connected = TcpStream::connect(address).await;
             let is_active = self.shared.state().faults.get(id).is_active();

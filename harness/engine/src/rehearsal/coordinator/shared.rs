@@ -132,6 +132,8 @@ pub(super) struct Shared {
     state: Mutex<State>,
     payloads: Payloads,
     time: Time,
+    /// This is held while listeners are switched between accepting and refusing.
+    pub(super) switching: tokio::sync::Mutex<()>,
 }
 
 impl Shared {
@@ -164,6 +166,7 @@ impl Shared {
             state,
             payloads: Payloads::default(),
             time,
+            switching: tokio::sync::Mutex::default(),
         }
     }
 
