@@ -100,7 +100,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
                     )));
                 }
                 let plan = world.plan("the limit on attempts")?;
-                plan.set(LIMIT_SETTING, &limit.to_string());
+                plan.set(LIMIT_SETTING, limit.to_string());
                 Ok(())
             }),
         StepDefinition::then("the traffic shows")

@@ -295,12 +295,12 @@ impl TerminalStages {
                 continue;
             };
             // A replay is meant to undo the terminal state.
-            let replay = manifest.replay.as_ref();
-            let replay = replay.and_then(|replay| text_of(manifest.stages.get(replay)?));
+            let undo = manifest.replay.as_ref();
+            let undo = undo.and_then(|name| text_of(manifest.stages.get(name)?));
             let is_delete = |statement: &&dyn DurableStatement| {
                 statement.rows_written() != Some(0)
                     && statement.sql().find(&deletion).is_some()
-                    && replay.is_none_or(|replay| statement.sql().find(replay).is_none())
+                    && undo.is_none_or(|undo| statement.sql().find(undo).is_none())
             };
             for statement in reply.durable_statements().filter(is_delete) {
                 let named = messages_of(&statement.values());
