@@ -42,7 +42,7 @@ pub(crate) struct Unchecked {
     /// Whether the run has had a long wait. A process that exits then may only have timed out in a leap.
     pub(crate) has_aged: bool,
     assessment: Assessment,
-    /// Whether a message was submitted twice on purpose, which the checker's rules do not expect.
+    /// Whether a message may be delivered twice on purpose, which the checker's rules do not expect.
     is_repeat: bool,
 }
 
@@ -161,7 +161,9 @@ impl Setup {
             plan.enable_stacks();
         }
         for (role, process) in &context.manifest().processes {
-            plan.set_instances(role.clone(), process.instances.min(1));
+            let has_rival = self.variant.purpose == Purpose::Rival && !process.consumes.is_empty();
+            let instances = process.instances.min(1) * (1 + u32::from(has_rival));
+            plan.set_instances(role.clone(), instances);
         }
         plan
     }
@@ -302,7 +304,7 @@ async fn submit(run: &Serial, deployment: &Deployment) -> Result<Unchecked, Rehe
         run: result,
         has_aged: deployment.has_hurried(),
         assessment: client.assessment,
-        is_repeat: run.order.len() > run.count() as usize,
+        is_repeat: run.order.len() > run.count() as usize || run.variant.purpose == Purpose::Rival,
     })
 }
 

@@ -289,9 +289,13 @@ impl Baseline {
             .flat_map(|workload| &workload.runs)
             .map(|run| &run.symptoms);
         coverage.leases = Leases {
-            has_unknown_length: symptoms.clone().any(|symptoms| symptoms.has_unknown_lease),
+            has_unknown_length: workloads().any(Workload::has_unknown_lease),
             longest_job: symptoms.filter_map(|symptoms| symptoms.longest_job).max(),
-            has_overrun: workloads().any(|workload| overrun(&workload.runs).is_some()),
+            has_overrun: workloads().any(|workload| {
+                overrun(&workload.runs)
+                    .or(workload.overrun_beside_rival())
+                    .is_some()
+            }),
         };
         coverage.bookkeeping = self.filter.bookkeeping();
         coverage
@@ -361,9 +365,16 @@ fn checked(
     // A failing job must not become the expected state, or a test that fails alike would pass.
     check_job(&inputs.manifest, load, runs, &controls.idle_exceptions)?;
     let mut workload = Workload::new(inputs, filter, load.clone(), runs.clone())?;
+    workload.measure_lease()?;
+    let kind = kind_name(&inputs.manifest, load);
+    if let Some(overrun) = workload.overrun_beside_rival().cloned()
+        && !inputs.manifest.explore.may_fail.contains(&kind)
+    {
+        return Err(JudgeError::LeaseTooShort { kind, overrun }.into());
+    }
     workload.sample_more()?;
     if load.is_sample() && !workload.expected.has_effect() {
-        return Err(JudgeError::NoEffect(kind_name(&inputs.manifest, load)).into());
+        return Err(JudgeError::NoEffect(kind).into());
     }
     Ok(workload)
 }

@@ -14,6 +14,7 @@ use crate::compare::{
     Comparison, Difference, DifferenceKind, Direction, Expectation, Expected, Filter, State,
 };
 use crate::model::error::JudgeError;
+use crate::model::health::{Overrun, Symptoms};
 use crate::model::point::Load;
 use crate::model::routine::Routine;
 use crate::recording::control::{
@@ -98,6 +99,8 @@ pub struct Workload {
     possible: Option<Expected>,
     /// For a [backlog](Self::with_backlog): the values that depend on the order of its messages.
     order_effects: Option<Derived<Drift>>,
+    /// What the job has shown beside a second instance, if its lease needed that run.
+    beside_rival: Option<Symptoms>,
 }
 
 impl Workload {
@@ -127,6 +130,7 @@ impl Workload {
             has_follow_up: false,
             possible: None,
             order_effects: None,
+            beside_rival: None,
         })
     }
 
@@ -430,6 +434,35 @@ impl Workload {
     fn expected_of(&self, control: Control) -> Result<Expected, Unavailable> {
         let runs = self.inputs.further.get(control)?;
         Ok(expected(&self.filter, &runs.iter().collect::<Vec<_>>())?)
+    }
+
+    /// Runs a slow job beside a second instance, if only that can show when its lease ends.
+    pub(super) fn measure_lease(&mut self) -> Result<(), Unavailable> {
+        let mut processes = self.inputs.manifest.processes.values();
+        let forbids_rival =
+            processes.any(|process| process.is_singleton && !process.consumes.is_empty());
+        if forbids_rival || !self.has_unknown_lease() {
+            return Ok(());
+        }
+        let [variant, _] = Variant::pair(Purpose::Rival);
+        match self
+            .inputs
+            .further
+            .get(self.control(&[variant], &self.orders[0]))
+        {
+            Err(Unavailable::Failed(error)) if !error.is_harness_error() => {}
+            runs => self.beside_rival = Some(runs?.remove(0).symptoms),
+        }
+        Ok(())
+    }
+
+    /// Returns whether the job runs for seconds, and no run has shown whether its lease lasts that long.
+    pub(super) fn has_unknown_lease(&self) -> bool {
+        self.beside_rival.is_none() && self.runs.iter().all(|run| run.symptoms.has_unknown_lease)
+    }
+
+    pub(super) fn overrun_beside_rival(&self) -> Option<&Overrun> {
+        self.beside_rival.as_ref()?.overrun.as_ref()
     }
 
     /// Derives the expected state from as many more runs as it takes to remove any doubt.

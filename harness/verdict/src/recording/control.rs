@@ -155,6 +155,8 @@ pub enum Purpose {
     NextRun(Duration),
     /// What if both requests of a race are answered before their jobs run?
     QueuedJobs,
+    /// Does a second instance take over a job that is still running?
+    Rival,
 }
 
 impl fmt::Display for Purpose {
@@ -169,6 +171,7 @@ impl fmt::Display for Purpose {
             Self::Aged(_) => "the changes that time alone causes",
             Self::NextRun(_) => "the next run of a periodic job",
             Self::QueuedJobs => "two requests whose jobs wait",
+            Self::Rival => "the length of a lease",
         })
     }
 }
@@ -211,6 +214,7 @@ impl Variant {
             Purpose::Resampled { is_last: true } => 12,
             Purpose::NextRun(_) => 14,
             Purpose::QueuedJobs => 16,
+            Purpose::Rival => 18,
         };
         first + u8::from(self.is_second)
     }
