@@ -314,6 +314,7 @@ pub(crate) fn difference(kind: DifferenceKind, store_kind: StoreKind) -> Differe
         changes: Vec::new(),
         ignore: Vec::new(),
         extra: None,
+        content: crate::compare::Content::default(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! One record that differs between a test and the fault-free runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use rehearsal_core::state::{StoreKind, describe_file_store};
@@ -33,6 +33,37 @@ pub struct Difference {
     /// What else is known about a record that only the test has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extra: Option<Extra>,
+    #[serde(skip)]
+    pub(crate) content: Content,
+}
+
+/// What the judge needs to know about the record of a difference. No report has it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Content {
+    /// All values of the record, by their paths.
+    pub(crate) leaves: BTreeMap<String, Value>,
+    /// The paths that identify the record.
+    pub(crate) key: Vec<String>,
+    /// Whether the work has created the record.
+    pub(crate) is_new: bool,
+}
+
+/// Two differences are equal if a report shows the same for both.
+impl PartialEq for Content {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Content {}
+
+impl Content {
+    /// Returns the values that identify the record. Without a key, those are all of them.
+    pub(crate) fn identity(&self) -> impl Iterator<Item = &Value> {
+        let leaves = self.leaves.iter();
+        let own = leaves.filter(|(path, _)| self.key.is_empty() || self.key.contains(path));
+        own.map(|(_, value)| value)
+    }
 }
 
 /// A special kind of record that the fault-free runs do not end with.
@@ -136,6 +167,11 @@ impl Difference {
             changes: Vec::new(),
             ignore: may_be_bookkeeping.then_some(address).into_iter().collect(),
             extra: None,
+            content: Content {
+                leaves: item.leaves.clone(),
+                key: item.store.key.clone(),
+                ..Content::default()
+            },
         }
     }
 

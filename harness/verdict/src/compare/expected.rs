@@ -312,7 +312,7 @@ impl Expected {
                 (!is_copy && template.is_version(item, period)).then_some((index, paths))
             });
             let whole = |kind| Difference::new(kind, item, &item.describe(|_| true));
-            differences.push(match closest.min_by_key(|(_, paths)| paths.len()) {
+            let mut difference = match closest.min_by_key(|(_, paths)| paths.len()) {
                 Some((index, paths)) => {
                     let template = missing.remove(index);
                     let change = |path| self.change(template, item, path, period);
@@ -321,7 +321,11 @@ impl Expected {
                 None if is_copy => whole(DifferenceKind::Duplicate),
                 None if self.should_expire(item, actual) => whole(DifferenceKind::MissingExpiry),
                 None => whole(DifferenceKind::Unexpected),
-            });
+            };
+            let mut earlier = self.filter.idle().iter().chain(&actual.initial);
+            difference.content.is_new = item.store.key.is_empty()
+                || !earlier.any(|old| old.store == item.store && old.key() == item.key());
+            differences.push(difference);
         }
         let describe = |template: &Template| {
             Difference::new(

@@ -495,8 +495,24 @@ fn flatten(path: String, value: &Value, leaves: &mut BTreeMap<String, Value>) {
         {
             flatten(path, &json, leaves);
         }
+        Value::String(hex) if let Some(text) = text_in_bytes(hex) => {
+            flatten(path, &text.into(), leaves);
+        }
         _ => _ = leaves.insert(path, value.clone()),
     }
+}
+
+/// Returns the text that a binary column holds. A database prints such a value as `\x` and hexadecimal digits.
+fn text_in_bytes(printed: &str) -> Option<String> {
+    let digits = printed
+        .strip_prefix(r"\x")
+        .filter(|digits| !digits.is_empty())?;
+    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
+    let text = String::from_utf8(bytes?).ok()?;
+    text.chars()
+        .all(|c| !c.is_control() || c.is_whitespace())
+        .then_some(text)
 }
 
 /// Parses a query or a URL-encoded body. A name that occurs several times gets an array of values.

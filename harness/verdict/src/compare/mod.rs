@@ -17,8 +17,8 @@ mod item;
 mod pattern;
 
 pub(crate) use self::blend::{Deviation, DeviationKind, References};
-pub(crate) use self::difference::looks_like_bookkeeping;
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
+pub(crate) use self::difference::{Content, looks_like_bookkeeping};
 pub use self::difference::{describe_all, ignore_hint, ignore_line};
 pub use self::expected::Comparison;
 pub(crate) use self::expected::Expected;

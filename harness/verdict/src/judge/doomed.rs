@@ -38,6 +38,10 @@ pub(crate) enum Doomed {
 pub(crate) struct Writes(Vec<NormalizedCall>);
 
 impl Writes {
+    pub(crate) fn of(call: &NormalizedCall) -> Self {
+        Self(vec![call.clone()])
+    }
+
     pub(crate) fn among<'a>(calls: impl IntoIterator<Item = &'a AnsweredCall>) -> Self {
         let writes =
             calls

@@ -12,6 +12,7 @@ pub mod damage;
 pub(crate) mod doomed;
 pub mod fates;
 mod miss;
+mod origin;
 pub mod outcome;
 pub mod retry;
 pub(crate) mod retry_traces;

@@ -1,16 +1,18 @@
 //! Recognizes the *traces of a retry*, such as an error log or an attempt counter. They are notes,
 //! and not damage.
 //!
-//! A trace is state that only the error path writes. A value that the fault-free run writes too is
-//! data, so a double increment is never hidden.
+//! A value is judged by its [origin](Origin). What only the error path writes is a trace if it describes the error or
+//! the retry. What every attempt writes is a trace only if it counts the deliveries of its message.
 
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::state::StoreKind;
+use serde_json::Value;
 
-use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction};
+use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
 use crate::judge::doomed::Writes;
-use crate::model::flow::Flow;
+use crate::judge::origin::Origin;
+use crate::model::flow::{CallKind, Flow};
 
 /// The evidence about one test.
 pub(crate) struct RetryTraces<'a> {
@@ -20,6 +22,8 @@ pub(crate) struct RetryTraces<'a> {
     fault_free: Writes,
     /// Whether the job cannot succeed, so that its record may rightly show another outcome.
     is_doomed: bool,
+    /// How many more messages were delivered than in the fault-free run.
+    redeliveries: usize,
 }
 
 impl<'a> RetryTraces<'a> {
@@ -37,9 +41,12 @@ impl<'a> RetryTraces<'a> {
                     .iter()
                     .any(|own| own.call.covers(&answered.call.normalized))
         };
+        let deliveries =
+            |calls: &[AnsweredCall]| calls.iter().map(|call| call.received).sum::<usize>();
         Self {
             flow,
             is_doomed,
+            redeliveries: deliveries(made).saturating_sub(deliveries(fault_free)),
             made: Writes::among(made),
             fault_free: Writes::among(fault_free.iter().filter(is_work)),
         }
@@ -88,25 +95,75 @@ impl<'a> RetryTraces<'a> {
             && commands.iter().all(|name| name.contains("INCR"))
     }
 
-    /// Returns whether `difference` is one of these traces:
-    ///
-    /// - An extra row in a table that only the test has written to, such as an error log.
-    /// - A changed row in a table that the fault-free run writes to as well, if only the error path
-    ///   sets the changed columns. For a doomed job, any change that is not extra work qualifies
-    ///   too.
-    /// - An extra Redis key that counts errors, or that belongs to a worker library.
+    /// Returns whether `change` has gone up by one for each further delivery, in a record of the message that its job
+    /// writes before it does anything else.
+    fn counts_deliveries(&self, record: &Difference, change: &Change) -> bool {
+        let count = |value: &Value| match value {
+            Value::String(text) => text.parse().ok(),
+            _ => usize::try_from(value.as_u64()?).ok(),
+        };
+        let Expectation::Value(expected) = &change.expected else {
+            return false;
+        };
+        let counts = count(expected).zip(change.actual.as_ref().and_then(count));
+        let mut identity = record.content.identity();
+        counts.is_some_and(|(usual, actual)| {
+            usual <= 1 && (usual + 1..=usual + self.redeliveries).contains(&actual)
+        }) && record.content.is_new
+            && identity.any(|value| Origin::of(value, 0) == Origin::Identity)
+            && self.is_written_first(record)
+    }
+
+    fn is_written_first(&self, record: &Difference) -> bool {
+        let effects = self.flow.calls.iter().filter(|call| {
+            call.kind.is_delivery()
+                || !matches!(call.kind, CallKind::Read | CallKind::Acknowledge)
+                    && !self.flow.is_library_call(call)
+        });
+        let effects: Vec<_> = effects.collect();
+        effects.array_windows().any(|[delivery, first, work]| {
+            let first = Writes::of(&first.call);
+            let is_written = match record.store_kind {
+                StoreKind::Keys => !first.commands_on(record).is_empty(),
+                _ => !first.to(record).is_empty(),
+            };
+            delivery.kind.is_delivery() && is_written && !work.kind.is_delivery()
+        })
+    }
+
+    /// Returns whether the changes of a record that the fault-free run writes too are all traces.
+    fn has_only_traces(&self, record: &Difference) -> bool {
+        let attempts = self.made.to(record).len().max(self.redeliveries + 1);
+        let mut rest: Vec<&Change> = record.changes.iter().collect();
+        // The record of a job that cannot succeed rightly shows another outcome.
+        rest.retain(|change| {
+            !(self.is_doomed && change.direction != Direction::TooMuch
+                || self.counts_deliveries(record, change))
+        });
+        let values = rest.iter().filter_map(|change| change.actual.as_ref());
+        rest.is_empty()
+            || rest
+                .iter()
+                .all(|change| self.is_set_on_error(record, change))
+                && Origin::are_traces(values, attempts)
+    }
+
     fn is_trace(&self, difference: &Difference) -> bool {
         match (difference.store_kind, difference.kind) {
             (StoreKind::Table, DifferenceKind::Unexpected) => {
-                self.fault_free.to(difference).is_empty() && !self.made.to(difference).is_empty()
+                let writes = self.made.to(difference).len();
+                let values = difference.content.leaves.values();
+                self.fault_free.to(difference).is_empty()
+                    && writes > 0
+                    && Origin::are_traces(values, writes.max(self.redeliveries) + 1)
             }
             // A row that the job otherwise leaves alone, such as an account, is not its own record.
             (StoreKind::Table, DifferenceKind::Changed) => {
-                !self.fault_free.to(difference).is_empty()
-                    && difference.changes.iter().all(|change| {
-                        self.is_doomed && change.direction != Direction::TooMuch
-                            || self.is_set_on_error(difference, change)
-                    })
+                !self.fault_free.to(difference).is_empty() && self.has_only_traces(difference)
+            }
+            (StoreKind::Keys, DifferenceKind::Changed) => {
+                let mut changes = difference.changes.iter();
+                changes.all(|change| self.counts_deliveries(difference, change))
             }
             (StoreKind::Keys, DifferenceKind::Unexpected) => {
                 self.is_error_counter(difference)
@@ -147,8 +204,17 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_only_the_error_path_writes_is_a_trace() {
-        let row = || damaged(Unexpected, "b");
+    fn a_row_that_only_describes_the_error_is_a_trace() {
+        let row = || {
+            let mut row = damaged(Unexpected, "b");
+            row.content
+                .leaves
+                .insert("text".to_owned(), "connection refused".into());
+            row
+        };
+        let mut refund = row();
+        refund.content.leaves.insert("amount".to_owned(), 40.into());
+        assert!(!is_excused("insert into a", "insert into b", vec![refund]));
         assert!(is_excused("insert into a", "insert into b", vec![row()]));
         assert!(!is_excused(
             "insert into b",
@@ -171,7 +237,7 @@ mod tests {
             is_excused(
                 usual,
                 "update a set status = status + ?",
-                vec![status("a", "2")],
+                vec![status("a", "1")],
             )
         };
         assert!(is_trace("update a set paid = ?"));
