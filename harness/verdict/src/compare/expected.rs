@@ -913,9 +913,14 @@ fn timer(item: &Item, period: &Period, templates: &[Template]) -> Option<String>
     let now = period.end();
     item.leaves.iter().find_map(|(path, value)| {
         let remaining = parse_time(&text(value), now)? - now;
-        // A time that is the same in every run comes from `prepare`, and not from the job.
-        let is_fixture = |candidate: &Template| matches!(candidate.patterns.get(path), Some(Pattern::Exact(exact)) if exact == value);
-        if templates.iter().any(is_fixture) {
+        // A time that is the same in every run comes from `prepare`. One that is ahead after the fault-free runs
+        // too is a schedule, and no sign of unfinished work.
+        let is_usual = |template: &Template| match template.patterns.get(path) {
+            Some(Pattern::Exact(exact)) => exact == value,
+            Some(pattern) => template.example.store == item.store && pattern.is_future(),
+            None => false,
+        };
+        if templates.iter().any(is_usual) {
             return None;
         }
         let address = skeleton_address(&item.leaf_address(path), &item.store);

@@ -182,6 +182,13 @@ impl Pattern {
         matches!(self, Self::Parts(parts) if !parts.iter().any(is_variable))
     }
 
+    /// Returns whether the value is a time that was in the future when it was written.
+    pub(super) fn is_future(&self) -> bool {
+        let is_ahead =
+            |part: &Part| matches!(part, Part::Time { offset, .. } if *offset.start() > 0.0);
+        matches!(self, Self::Parts(parts) if parts.iter().any(is_ahead))
+    }
+
     /// Formats the pattern, such as `"order-<generated>"`.
     pub(super) fn describe(&self) -> String {
         let describe = |part: &Part| match part {
