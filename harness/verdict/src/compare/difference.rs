@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use rehearsal_core::state::{StoreKind, describe_file_store};
 use rehearsal_core::text::plural;
@@ -46,6 +47,8 @@ pub(crate) struct Content {
     pub(crate) key: Vec<String>,
     /// Whether the work has created the record.
     pub(crate) is_new: bool,
+    /// For a key that expires: the time from the start of its deployment until it does.
+    pub(crate) lifetime: Option<Duration>,
 }
 
 /// Two differences are equal if a report shows the same for both.

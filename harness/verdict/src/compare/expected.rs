@@ -104,7 +104,7 @@ pub(crate) struct Column {
 #[derive(Clone, Debug, Default)]
 pub struct Comparison {
     pub differences: Vec<Difference>,
-    /// The differences in keys that expire. Such a key is a cache or a lock.
+    /// The differences in keys that expire. The judge decides which of them are damage.
     pub(crate) notes: Vec<Difference>,
     /// The temporary files that only the test has left. A killed process cannot remove its own.
     pub(crate) litter: BTreeSet<String>,
@@ -325,6 +325,8 @@ impl Expected {
             let mut earlier = self.filter.idle().iter().chain(&actual.initial);
             difference.content.is_new = item.store.key.is_empty()
                 || !earlier.any(|old| old.store == item.store && old.key() == item.key());
+            let lifetime = actual.lifetimes.get(&item.address());
+            difference.content.lifetime = lifetime.map(|remaining| *remaining + period.length());
             differences.push(difference);
         }
         let describe = |template: &Template| {

@@ -7,6 +7,7 @@ use rehearsal_core::normalized::NormalizedCall;
 use crate::compare::{Comparison, Difference, DifferenceKind, State};
 use crate::judge::classify::{drop_repeats, keep_only_duplicates};
 use crate::judge::doomed::{Doomed, Writes};
+use crate::judge::expiring::ExpiringKeys;
 use crate::judge::fates::{SetAside, messages_in, set_aside};
 use crate::judge::retry_traces::RetryTraces;
 use crate::judge::test::{Course, Judge};
@@ -15,9 +16,11 @@ use crate::model::fault_kind::FaultKind;
 use crate::model::flow::FlowCall;
 use crate::model::point::TestCase;
 use crate::recording::test::Circumstances;
+use crate::timing::horizon::horizon;
 
 /// The differences that do not count, given what a test has done so far.
 pub(crate) struct Allowances<'a> {
+    expiring: ExpiringKeys<'a>,
     pub(crate) set_aside: Option<SetAside>,
     /// Whether the work of the messages that are set aside may be missing. That holds at first, because more
     /// waiting would not bring it. The judge then checks whether the fault permits it.
@@ -43,6 +46,7 @@ impl Allowances<'_> {
     /// Removes the allowed differences from `comparison`. Returns the traces of a retry among them.
     /// Those are allowed for a doomed job only if it has recorded its failure.
     pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
+        self.expiring.find_damage(comparison);
         drop_repeats(comparison, &self.repeats);
         let is_owed = |difference: &&Difference| {
             difference.kind == DifferenceKind::Missing
@@ -117,6 +121,10 @@ pub(super) fn collect<'a>(
         .test
         .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
     Allowances {
+        expiring: ExpiringKeys {
+            flow: judge.flow,
+            horizon: horizon(judge.manifest()),
+        },
         set_aside: set_aside(judge, state, circumstances),
         excuses_set_aside: true,
         follow_up: circumstances

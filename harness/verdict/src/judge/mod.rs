@@ -10,6 +10,7 @@ pub mod compact;
 pub mod confirm;
 pub mod damage;
 pub(crate) mod doomed;
+mod expiring;
 pub mod fates;
 mod miss;
 mod origin;

@@ -166,13 +166,7 @@ impl<'a> RetryTraces<'a> {
                 changes.all(|change| self.counts_deliveries(difference, change))
             }
             (StoreKind::Keys, DifferenceKind::Unexpected) => {
-                self.is_error_counter(difference)
-                    || self.flow.libraries.iter().any(|library| {
-                        let key = difference
-                            .address
-                            .strip_prefix(&format!("{}/", library.dependency));
-                        key.is_some_and(|key| library.owns(key))
-                    })
+                self.is_error_counter(difference) || self.flow.is_library_key(difference)
             }
             _ => false,
         }

@@ -544,6 +544,16 @@ impl Flow {
         self.is_plain_library_call(&call.call)
     }
 
+    /// Returns whether `key` is one that a worker library keeps for itself.
+    pub(crate) fn is_library_key(&self, key: &Difference) -> bool {
+        self.libraries.iter().any(|library| {
+            let name = key
+                .address
+                .strip_prefix(&format!("{}/", library.dependency));
+            name.is_some_and(|name| library.owns(name))
+        })
+    }
+
     /// Returns whether `call` is a library's own for certain, which a script never is.
     pub(crate) fn is_plain_library_call(&self, call: &NormalizedCall) -> bool {
         self.uses_library(call) && !is_script(call)
