@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::state::{StoreKind, describe_file_store};
 use rehearsal_core::text::plural;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -14,6 +15,8 @@ use super::item::{Item, State};
 
 /// Longer values are shortened in a difference, because a record can hold a whole file.
 const MAX_CHARS: usize = 300;
+/// The part of an address that stands for all notifications through a server.
+const NOTIFICATIONS: &str = "(notifications)";
 
 /// A record that is missing, extra or changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +50,8 @@ pub(crate) struct Content {
     pub(crate) key: Vec<String>,
     /// Whether the work has created the record.
     pub(crate) is_new: bool,
+    /// Whether another record of the test has all the same values, even the generated ones.
+    pub(crate) is_identical: bool,
     /// For a key that expires: the time from the start of its deployment until it does.
     pub(crate) lifetime: Option<Duration>,
 }
@@ -176,6 +181,26 @@ impl Difference {
                 ..Content::default()
             },
         }
+    }
+
+    /// Describes a notification that `call` sends in the fault-free runs, and never in the test.
+    pub(crate) fn unsent(call: &NormalizedCall) -> Self {
+        Self {
+            kind: DifferenceKind::Missing,
+            store_kind: StoreKind::Requests,
+            store: call.dependency.to_string(),
+            address: format!("{}/{NOTIFICATIONS}", call.dependency),
+            record: call.to_string(),
+            changes: Vec::new(),
+            ignore: Vec::new(),
+            extra: None,
+            content: Content::default(),
+        }
+    }
+
+    /// Returns whether this is the result of [`Self::unsent`].
+    pub(crate) fn is_notification(&self) -> bool {
+        self.address.ends_with(NOTIFICATIONS)
     }
 
     /// Describes the changed values of `item`.

@@ -325,6 +325,8 @@ impl Expected {
             let mut earlier = self.filter.idle().iter().chain(&actual.initial);
             difference.content.is_new = item.store.key.is_empty()
                 || !earlier.any(|old| old.store == item.store && old.key() == item.key());
+            difference.content.is_identical =
+                is_copy && matching.items.iter().filter(|other| other == item).count() > 1;
             let lifetime = actual.lifetimes.get(&item.address());
             difference.content.lifetime = lifetime.map(|remaining| *remaining + period.length());
             differences.push(difference);

@@ -10,6 +10,7 @@ use crate::judge::doomed::{Doomed, Writes};
 use crate::judge::expiring::ExpiringKeys;
 use crate::judge::fates::{SetAside, messages_in, set_aside};
 use crate::judge::retry_traces::RetryTraces;
+use crate::judge::sending::{drop_copies, unavoidable_copies, unsent_notifications};
 use crate::judge::test::{Course, Judge};
 use crate::model::conflict::{is_queued_hold, keep_overwrites};
 use crate::model::fault_kind::FaultKind;
@@ -29,6 +30,10 @@ pub(crate) struct Allowances<'a> {
     follow_up: Option<u32>,
     /// The requests that may be repeated, each once.
     pub(crate) repeats: Vec<&'a FlowCall>,
+    /// The number of queue messages that may have an identical copy.
+    copies: usize,
+    /// No state shows these differences.
+    unsent: Vec<Difference>,
     /// What the job has done, if the fault keeps it from succeeding.
     pub(crate) doomed: Option<Doomed>,
     /// Whether the test is a race whose held call stands for a job that still waits in its queue.
@@ -47,7 +52,9 @@ impl Allowances<'_> {
     /// Those are allowed for a doomed job only if it has recorded its failure.
     pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
         self.expiring.find_damage(comparison);
+        comparison.differences.extend_from_slice(&self.unsent);
         drop_repeats(comparison, &self.repeats);
+        drop_copies(comparison, self.copies);
         let is_owed = |difference: &&Difference| {
             difference.kind == DifferenceKind::Missing
                 && self
@@ -117,6 +124,8 @@ pub(super) fn collect<'a>(
             doomed.is_some(),
         )
     });
+    let mut unsent = unsent_notifications(judge, calls);
+    unsent.retain(|unsent| !judge.behavior.baseline.filter.ignores(&unsent.address));
     let race = judge
         .test
         .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
@@ -131,6 +140,8 @@ pub(super) fn collect<'a>(
             .followed_up
             .map(|_| judge.workload.load.messages + 1),
         repeats: allowed_repeats(judge, &circumstances.hit_counts, calls),
+        copies: unavoidable_copies(judge, &circumstances.hit_counts),
+        unsent,
         doomed,
         is_queued_hold: race.is_some_and(|(point, other)| {
             is_queued_hold(judge.flow, point, judge.behavior.flow_of(Some(other)))

@@ -18,6 +18,7 @@ pub mod outcome;
 pub mod retry;
 pub(crate) mod retry_traces;
 mod second_chance;
+mod sending;
 pub mod standing;
 pub mod test;
 pub mod warm;
