@@ -59,7 +59,7 @@ pub enum StoreKind {
     /// `body`.
     Queue,
     /// An external service. Each request that had an effect is a record with the fields `method`,
-    /// `path`, `query` and `body`.
+    /// `path`, `query`, `body` and `headers`.
     Requests,
     /// The changed files of one of the [`FILE_STORES`]. Each line of a text file is a record with the
     /// fields `path` and `line`. Any other file is one record, whose `line` is a digest of its contents.

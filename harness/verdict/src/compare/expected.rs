@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
 use super::filter::{Filter, skeleton_address};
+use super::headers::AgreedHeaders;
 use super::item::{Item, Period, State, StoreId, subtract, text, without_generated};
 use super::pattern::{Bindings, Part, Pattern, bare_id, parse_time, words};
 
@@ -38,6 +39,7 @@ pub(crate) struct Expected {
     /// different items, such as a random seat, the templates include tombstones for those.
     consumed: Vec<Item>,
     unordered: Unordered,
+    headers: AgreedHeaders,
 }
 
 /// The arrays whose elements are in a different order in different fault-free runs, each with its
@@ -187,6 +189,7 @@ impl Expected {
             expiring: derive(&expiring.collect::<Vec<_>>()).ok(),
             consumed,
             unordered,
+            headers: AgreedHeaders::new(filter, runs),
         })
     }
 
@@ -272,6 +275,7 @@ impl Expected {
             .iter()
             .filter(|(_, item)| unconsumed.contains(item));
         differences.extend(stale.map(|(template, item)| template.unchanged(item)));
+        differences.extend(self.headers.compare(actual, &differences));
         let expiry = extra_keys.iter().find_map(|key| {
             let lifetime = actual.lifetimes.get(&key.address())?.as_secs();
             Some(format!("{} expires in {lifetime} s", key.address()))

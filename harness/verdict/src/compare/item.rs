@@ -23,6 +23,9 @@ const MIN_RANDOM_LEN: usize = 16;
 const LIFETIME: &str = "expires_in_days";
 const DAY: u64 = 86_400;
 
+/// The field of a request that holds its headers.
+pub(super) const HEADERS: &str = "headers";
+
 /// The leaf that marks a tombstone.
 const REMOVED: &str = "(removed)";
 
@@ -145,6 +148,13 @@ pub struct State {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub(super) expiring: Vec<Item>,
+    /// The method, the path and the headers of each request. Its other values are among `items`.
+    #[serde(
+        with = "interned::each",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub(super) headers: Vec<Item>,
     /// The rows from `prepare` that have been changed or deleted.
     #[serde(
         with = "interned::each",
@@ -200,6 +210,7 @@ impl State {
             stores: Vec::new(),
             items: Vec::new(),
             expiring: Vec::new(),
+            headers: Vec::new(),
             removed: Vec::new(),
             initial: Vec::new(),
             lifetimes: BTreeMap::new(),
@@ -222,6 +233,9 @@ impl State {
             });
             for record in store.records {
                 let mut item = Item::new(&id, &record);
+                if id.kind == StoreKind::Requests {
+                    state.headers.extend(item.take_headers());
+                }
                 match record.expires_in {
                     _ if id.kind == StoreKind::Files && !record.fields.contains_key("line") => {
                         state.written.insert(item.address());
@@ -306,6 +320,24 @@ impl Item {
             store: Arc::clone(store),
             leaves,
         }
+    }
+
+    /// Moves the headers of a request to an item with the same key.
+    fn take_headers(&mut self) -> Option<Self> {
+        let headers = self
+            .leaves
+            .extract_if(.., |path, _| path.starts_with(HEADERS));
+        let mut leaves: BTreeMap<_, _> = headers.collect();
+        if leaves.is_empty() {
+            return None;
+        }
+        let key = self
+            .leaves
+            .iter()
+            .filter(|(path, _)| self.store.key.contains(path));
+        leaves.extend(key.map(|(path, value)| (path.clone(), value.clone())));
+        let store = Arc::clone(&self.store);
+        Some(Self { store, leaves })
     }
 
     /// Returns an item that stands for the removal of this one.

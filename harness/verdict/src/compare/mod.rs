@@ -13,6 +13,7 @@ mod difference;
 mod expected;
 mod files;
 mod filter;
+mod headers;
 mod item;
 mod pattern;
 
