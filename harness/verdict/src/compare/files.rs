@@ -1,20 +1,33 @@
 //! Recognizes the files that are *bookkeeping*, such as logs, PID files and caches.
 //!
-//! Such a file is one that the system also writes without any work. It is left out as a whole, because a
-//! log gets other lines from a job than from a start. The tables of an SQLite file are not affected.
+//! A file whose lines have a level is a log. Of any other file that the system also writes without work, only the
+//! lines that name a message are compared. The tables of an SQLite file are not affected.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use regex::Regex;
+use rehearsal_core::state::StoreKind;
 
 use super::filter::compile;
-use super::item::State;
+use super::item::{Item, State, text};
 
 /// Two random names have the same first letter too often for a shorter prefix to mean anything.
 const PREFIX_LEN: usize = 3;
 /// A random number in base 36 is sometimes this many digits shorter than usual.
 const LENGTH_SLACK: usize = 2;
+
+/// Matches the level of a log's line, as plain text, logfmt and JSON have it.
+static LEVEL: LazyLock<Regex> = LazyLock::new(|| {
+    let level = "(TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|CRITICAL|FATAL)";
+    let pattern = format!(
+        r#"^line=(.{{0,80}}[\s\[.])?{level}[\s\]:]|(?i)\b(level|levelname|severity)="?{level}\b"#
+    );
+    Regex::new(&pattern).expect("the regex is valid")
+});
+/// Matches the address of a log whose lines need not have a level, as that of Rails.
+static LOG_NAME: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\.(log|out)\b|/logs?/").expect("the regex is valid"));
 
 /// The files that are not compared.
 #[derive(Clone, Debug, Default)]
@@ -82,6 +95,32 @@ impl FileBookkeeping {
     /// Returns whether the manifest asks for the file at `address` to be compared in any case.
     pub(super) fn is_requested(&self, address: &str) -> bool {
         self.compared.iter().any(|entry| entry.is_match(address))
+    }
+
+    /// Returns the addresses of the logs among `items`.
+    pub(super) fn logs<'i>(&self, items: impl IntoIterator<Item = &'i Item>) -> BTreeSet<String> {
+        let has_level = |line: &&Item| {
+            let mut leaves = line.leaves.iter();
+            line.store.kind == StoreKind::Files
+                && leaves.any(|(path, value)| LEVEL.is_match(&format!("{path}={}", text(value))))
+        };
+        let logs = items.into_iter().filter(has_level).map(Item::address);
+        logs.filter(|address| !self.is_requested(address)).collect()
+    }
+
+    /// Returns whether `item` is a line that is not compared. `logs` is the result of [`Self::logs`].
+    pub(super) fn leaves_out(&self, item: &Item, logs: &BTreeSet<String>) -> bool {
+        if item.store.kind != StoreKind::Files {
+            return false;
+        }
+        let address = item.address();
+        let mut lines = item
+            .leaves
+            .iter()
+            .filter(|(path, _)| path.starts_with("line"));
+        let is_work = lines.any(|(_, value)| text(value).contains("key-of-M"))
+            && !LOG_NAME.is_match(&address);
+        logs.contains(&address) || self.find(&address).is_some() && !is_work
     }
 
     /// Returns the name under which the file at `address` is listed, if it is bookkeeping.

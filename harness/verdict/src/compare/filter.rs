@@ -56,7 +56,8 @@ impl Filter {
         let all_items = |state: &State| {
             let mut items = state.items_with(&prepared);
             items.extend(state.expiring.iter().cloned());
-            items.retain(|item| !is_bookkeeping_file(&files, item));
+            let logs = files.logs(&items);
+            items.retain(|item| !files.leaves_out(item, &logs));
             items
         };
         let runs: Vec<Vec<Item>> = idle.iter().chain(restarted).map(all_items).collect();
@@ -187,9 +188,10 @@ impl Filter {
             let mut shapes = self.transient.iter();
             shapes.any(|shape| shape.matches(item, period))
         };
+        let logs = self.files.logs(items);
         let kept = items
             .iter()
-            .filter(|item| !is_bookkeeping_file(&self.files, item))
+            .filter(|item| !self.files.leaves_out(item, &logs))
             .filter(|item| !self.ignores(&item.address()) && !is_transient(item));
         kept.map(|item| {
             let volatile = self.volatile.get(&identity(item));
@@ -251,10 +253,15 @@ impl Filter {
 
     /// Returns the names of the files in `state` that are bookkeeping.
     pub(crate) fn bookkeeping_files(&self, state: &State) -> BTreeSet<String> {
-        let files = state.files();
+        let logs = self.files.logs(&state.items);
+        let lines = state.items.iter().chain(&state.removed);
+        let files: BTreeSet<String> = lines
+            .filter(|line| self.files.leaves_out(line, &logs))
+            .map(Item::address)
+            .collect();
         let names = files.iter().filter(|address| !self.ignores(address));
         names
-            .filter_map(|address| Some(self.files.find(address)?.to_owned()))
+            .map(|address| self.files.find(address).unwrap_or(address).to_owned())
             .collect()
     }
 
@@ -320,10 +327,6 @@ impl Shape {
             && self.patterns.keys().eq(item.leaves.keys())
             && leaves.all(|(pattern, value)| pattern.matches(value, period).is_some())
     }
-}
-
-fn is_bookkeeping_file(files: &FileBookkeeping, item: &Item) -> bool {
-    item.store.kind == StoreKind::Files && files.find(&item.address()).is_some()
 }
 
 /// Replaces the IDs in an address with `*`, so that the result holds in every run.
