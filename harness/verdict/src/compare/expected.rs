@@ -356,29 +356,13 @@ impl Expected {
         let is_in_it =
             |other: &Item| other.store == item.store && other.leaves.get("path") == Some(path);
         let size = actual.items.iter().filter(|other| is_in_it(other)).count();
-        let path = text(path);
-        let name = path.rsplit('/').next().unwrap_or_default();
-        // A row may have the name without its extension.
-        let stem = name.split_once('.').map_or(name, |(stem, _)| stem);
-        let stem = if stem.is_empty() { name } else { stem };
-        let mut others = actual
-            .items
-            .iter()
-            .filter(|other| other.store.kind != item.store.kind);
-        size <= extra.iter().filter(|other| is_in_it(other)).count()
-            && !self
-                .filter
-                .idle()
-                .iter()
-                .chain(&actual.initial)
-                .chain(&actual.removed)
-                .any(is_in_it)
-            && !others.any(|other| {
-                other
-                    .leaves
-                    .values()
-                    .any(|value| text(value).contains(stem))
-            })
+        let usual = || self.templates.iter().map(|template| &template.example);
+        let earlier = self.filter.idle().iter().chain(&actual.initial);
+        // If nothing names the file of the fault-free runs either, something finds such files by listing them.
+        usual().any(|file| file.store == item.store && is_named(file, usual()))
+            && size <= extra.iter().filter(|other| is_in_it(other)).count()
+            && !earlier.chain(&actual.removed).any(is_in_it)
+            && !is_named(item, actual.items.iter())
     }
 
     /// Returns whether the fault-free runs give an expiry to the key of `item`, and `actual` does not.
@@ -596,6 +580,23 @@ impl Template {
         let leaves: Vec<String> = leaves.into_iter().map(describe).collect();
         super::item::join_leaves(leaves)
     }
+}
+
+/// Returns whether a record of another kind among `records` has the name of `file`, with or without its extension.
+fn is_named<'i>(file: &Item, mut records: impl Iterator<Item = &'i Item>) -> bool {
+    let path = file.leaves.get("path").map_or_default(text);
+    let name = path.rsplit('/').next().unwrap_or_default();
+    let stem = name
+        .split('.')
+        .find(|part| !part.is_empty())
+        .unwrap_or(name);
+    records.any(|other| {
+        other.store.kind != file.store.kind
+            && other
+                .leaves
+                .values()
+                .any(|value| text(value).contains(stem))
+    })
 }
 
 /// The value that each named variable has in a test.

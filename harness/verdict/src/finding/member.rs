@@ -11,8 +11,9 @@ use super::warning::{self, Warning};
 use crate::cause::{Diagnosis, Owner, breaks_guarantee};
 use crate::compare::Difference;
 use crate::judge::damage::{Damaged, Window, windows};
+use crate::model::conflict::actor;
 use crate::model::fault_kind::FaultKind::Race;
-use crate::model::flow::{Flow, FlowCall};
+use crate::model::flow::{CallKind, Flow, FlowCall};
 use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
 use crate::model::point::{TestCase, TestKey};
@@ -90,7 +91,7 @@ pub(super) fn members<'a>(
                 let context = warning::Context {
                     is_lost_by_library,
                     is_repeated_mail,
-                    drops_failures,
+                    is_refusal_harmful: drops_failures || has_earlier_effect(flow, &outcome.test),
                 };
                 warning::find(outcome, &member.window.key, context, flows)
             });
@@ -221,6 +222,20 @@ impl Member<'_> {
     pub(super) fn target(&self) -> Option<&FlowCall> {
         self.flow.target(self.example())
     }
+}
+
+/// Returns whether the job or request that `test` hits has done a part of its work by then.
+fn has_earlier_effect(flow: &Flow, test: &TestCase) -> bool {
+    let earlier = test.site.crash_point().and_then(|point| actor(flow, point));
+    earlier.is_some_and(|(_, earlier)| {
+        earlier.iter().any(|call| {
+            let is_work = !matches!(
+                call.kind,
+                CallKind::Read | CallKind::Acknowledge | CallKind::Lock
+            );
+            is_work && !call.kind.is_delivery() && !flow.is_library_call(call)
+        })
+    })
 }
 
 /// A service speaks HTTP or SMTP, and only the calls of SMTP are actions.

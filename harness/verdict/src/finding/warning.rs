@@ -24,7 +24,7 @@ pub enum Warning {
     Unavoidable,
     /// One mail was sent again, because its sender could not know that it had arrived.
     RepeatedMail,
-    /// After a permanent error, only the refused call and the rest of its job are missing.
+    /// A job was refused for good before it had any effect.
     Refused,
     /// A request got an error reply, and left nothing half done.
     ClientKnows,
@@ -46,7 +46,7 @@ impl fmt::Display for Warning {
             }
             Self::Unavoidable => "no setting prevents this",
             Self::RepeatedMail => "the sender cannot know whether the first mail has arrived",
-            Self::Refused => "the call was refused for good, and nothing is repeated or blocked",
+            Self::Refused => "the call was refused for good, and nothing is half done or blocked",
             Self::ClientKnows => "the client got an error, and nothing is half done",
             Self::StaysPending => "the dead letter keeps the message, but its status stays pending",
             Self::Litter => "no record refers to the extra file",
@@ -65,8 +65,9 @@ pub(super) struct Context {
     pub(super) is_lost_by_library: bool,
     /// Whether the damage in question is one repeat of a mail, in every test of its window.
     pub(super) is_repeated_mail: bool,
-    /// Whether another test has shown that the process lets a message vanish which cannot succeed.
-    pub(super) drops_failures: bool,
+    /// Whether a refusal does harm: the job has had an effect by then, or another test has shown that the process lets
+    /// a message vanish which cannot succeed.
+    pub(super) is_refusal_harmful: bool,
 }
 
 /// Returns whether the reason `id` only says again that some work is missing.
@@ -129,7 +130,7 @@ pub(super) fn find(
     let found = [
         (context.is_repeated_mail, Warning::RepeatedMail),
         (
-            is_refused(outcome) && !context.drops_failures,
+            is_refused(outcome) && !context.is_refusal_harmful,
             Warning::Refused,
         ),
         (
