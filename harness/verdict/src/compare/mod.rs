@@ -10,6 +10,7 @@
 
 mod blend;
 mod difference;
+mod digests;
 mod expected;
 mod files;
 mod filter;
