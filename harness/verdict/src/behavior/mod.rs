@@ -82,6 +82,9 @@ impl Behavior {
             let kinds = manifest.messages.kinds.keys();
             return Err(JudgeError::unknown_job(name.clone(), kinds));
         }
+        for flow in &mut flows {
+            flow.is_periodic = behavior.period_of(flow.kind.as_ref()).is_some();
+        }
         behavior.flows = flows;
         behavior.check_periodic(&recording.first.registered_jobs)?;
         behavior.equivalent_kinds = merge_kinds(manifest, &mut behavior.flows);

@@ -142,7 +142,12 @@ fn outage(
             && call.is_some_and(|call| meets_job(flow, call, dependency))
     };
     if let Some(point) = trace.points().iter().find(is_start) {
-        return Some(planner.with_backlog(point));
+        // A schedule does not send three runs of one job at once.
+        return Some(if flow.is_periodic {
+            planner.at_call(&[point])
+        } else {
+            planner.with_backlog(point)
+        });
     }
     // Nothing keeps a connection to a service or an object store, so an idle system would not notice.
     let protocol = planner.manifest().protocol_of(dependency);

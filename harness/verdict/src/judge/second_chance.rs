@@ -31,7 +31,10 @@ pub(super) fn choose(
     schedule: Schedule,
     differences: &[Difference],
 ) -> Option<Chance> {
-    let is_over = test.messages == 1 && !test.is_persistent() && test.fault != FaultKind::Race;
+    let ends_before_next_run = test.fault == FaultKind::Outage && schedule.period.is_some();
+    let is_over = test.messages == 1
+        && (!test.is_persistent() || ends_before_next_run)
+        && test.fault != FaultKind::Race;
     // No further run takes back what was done twice.
     if !is_over
         || differences

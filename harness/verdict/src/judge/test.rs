@@ -519,6 +519,8 @@ impl<'a> Judge<'a> {
                 && test.fault.class() != FaultClass::Race
                 && !test.awaits_acknowledgment
                 && self.workload.load.victim.is_none()
+                // The next run of a periodic job is that message.
+                && !(self.flow.is_periodic && self.has_outage_in_job())
         });
         test.is_some_and(|test| {
             // A second copy of a sample works on the same rows, and so shows little.

@@ -141,6 +141,9 @@ pub struct Flow {
     /// The manifest's `limits.outage`.
     #[serde(default)]
     pub outage: Duration,
+    /// Whether a schedule submits the message again and again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_periodic: bool,
 }
 
 /// One event of a test.
@@ -467,6 +470,7 @@ impl Flow {
         Self {
             route: route_of(manifest.messages.submit_of(kind.as_deref())),
             outage: manifest.limits.outage,
+            is_periodic: false,
             kind,
             calls: name_jobs(defer_own_deliveries(
                 calls.into_iter().map(|(_, call)| call),
