@@ -218,7 +218,7 @@ impl Behavior {
         if !request.only.is_empty() {
             plan.tests.retain(|test| request.only.contains(&test.key()));
         } else if request.takes_shortcuts() && !request.each_call {
-            selection::reduce(&mut plan);
+            selection::reduce(&mut plan, request);
             plan.explain_untested(&request.fault_kinds, Gap::LeftOut);
         }
         if plan.tests.is_empty() {

@@ -82,7 +82,7 @@ impl Fault for Race {
         if test.in_one_process {
             return Worth::Needed;
         }
-        // An equal actor sees the same at the commit, and takes its locks in the same order.
+        // An equal actor sees the same at the commit.
         let is_like_commit = spot.is_between_writes() && test.against.is_none();
         let has_written = spot.earlier.iter().any(|call| {
             // The order of such requests is not compared, and no other read sees them.
@@ -94,6 +94,8 @@ impl Fault for Race {
         let may_conflict = !spot.only_reads() || has_written || test.against.is_some();
         if test.races_its_job || may_conflict && !is_like_commit && !spot.only_fills_cache() {
             Worth::NeededForEachKind
+        } else if is_like_commit && spot.is_between_locks() {
+            Worth::NeededForLocks
         } else {
             Worth::Needless
         }

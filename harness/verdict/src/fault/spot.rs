@@ -12,7 +12,9 @@ pub(crate) enum Worth {
     Needed,
     /// It is needed for each kind of message.
     NeededForEachKind,
-    /// One such test is enough for all reads of an actor from a dependency.
+    /// It is needed, because another message can lock the same rows in another order.
+    NeededForLocks,
+    /// One such test is enough for all equal reads of an actor.
     OnceForReads,
     /// One such test is enough between two effects of an actor.
     OnceBetweenEffects,
@@ -68,6 +70,21 @@ impl<'a> Spot<'a> {
     pub(super) fn is_between_writes(&self) -> bool {
         let is_uncommitted = |call: &FlowCall| call.kind == CallKind::Read && is_write(call);
         is_uncommitted(self.target) && self.earlier.last().copied().is_some_and(is_uncommitted)
+    }
+
+    /// Returns whether the call is an early one of several that lock existing rows in one transaction.
+    pub(super) fn is_between_locks(&self) -> bool {
+        let locks = |call: &&FlowCall| {
+            let mut statements = call.call.facts.statements().iter();
+            statements.any(|statement| statement.locks || !statement.updated.is_empty())
+        };
+        let mut transaction = self
+            .earlier
+            .iter()
+            .rev()
+            .take_while(|call| call.kind == CallKind::Read);
+        // The later rounds of a loop repeat the second.
+        self.point.nth <= 2 && locks(&self.target) && transaction.any(locks) && !self.is_library()
     }
 
     pub(super) fn only_fills_cache(&self) -> bool {

@@ -38,6 +38,10 @@ pub struct Request {
     pub thorough: bool,
     /// Whether to test every read and every call of a library, as `thorough` does too.
     pub each_call: bool,
+    /// Whether each read gets an error, and a transaction is held between its updates. The first recordings lack
+    /// those tests.
+    #[serde(default)]
+    pub each_site: bool,
     /// Whether to inject a fault every time its crash point is reached.
     pub every: bool,
     /// Whether to wait in real time, instead of skipping the time in which nothing runs.
@@ -96,6 +100,7 @@ impl Request {
             fault_kinds: FaultKind::DEFAULT.into(),
             thorough: false,
             each_call: false,
+            each_site: true,
             every: false,
             real_time: false,
             reuse: true,

@@ -3,7 +3,7 @@
 //! | Call | Tested with |
 //! |---|---|
 //! | A write, a request or an enqueue | Every fault |
-//! | A read | One error for each actor and dependency |
+//! | A read | One error for each actor and query |
 //! | A worker library's own call | The same, but for only one kind of message |
 //! | A call of a job that runs alike for several samples | The same, but for only one sample |
 //! | A call with which many routes begin | The same, but for only one route |
@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::normalized::Signature;
 use rehearsal_manifest::sample::is_sample;
 
 use crate::fault;
@@ -19,6 +20,7 @@ use crate::fault::spot::{Spot, Worth, has_effect, is_library};
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
 use crate::model::point::{CrashPoint, TestCase};
+use crate::model::request::Request;
 use crate::plan::TestPlan;
 
 /// A fault in the second round of a loop already leaves a part of the work done.
@@ -28,8 +30,11 @@ const MAX_SAMPLED_ROUNDS: u32 = 2;
 const MIN_SHARING_ROUTES: usize = 3;
 
 /// Removes the tests that rarely show anything that the others do not.
-pub(crate) fn reduce(plan: &mut TestPlan) {
-    let mut selection = Selection::default();
+pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
+    let mut selection = Selection {
+        each_site: request.each_site,
+        ..Selection::default()
+    };
     let all = std::mem::take(&mut plan.tests);
     let mut is_kept: Vec<bool> = all
         .iter()
@@ -154,7 +159,9 @@ type Actor = (Option<String>, RoleName, usize);
 /// What the tests that were admitted so far cover.
 #[derive(Default)]
 struct Selection {
-    reads: BTreeSet<(FaultKind, Actor, DependencyName)>,
+    /// See [`Request::each_site`].
+    each_site: bool,
+    reads: BTreeSet<(FaultKind, Actor, DependencyName, Option<Signature>)>,
     /// Each actor with the number of its effects before a cache write that gets an error.
     cache_writes: BTreeSet<(Actor, usize)>,
     library_points: BTreeSet<(FaultKind, CrashPoint)>,
@@ -176,8 +183,11 @@ impl Selection {
             Worth::NeededForEachKind => return true,
             Worth::OnceForReads => {
                 let dependency = point.call.dependency.clone();
-                self.reads.insert((test.fault, actor, dependency))
+                let is_own_site = self.each_site && !is_library(flow, spot.target);
+                let query = is_own_site.then(|| point.call.signature.clone());
+                self.reads.insert((test.fault, actor, dependency, query))
             }
+            Worth::NeededForLocks => return self.each_site,
             Worth::OnceBetweenEffects => {
                 let earlier = spot.earlier.iter();
                 let effects =

@@ -237,6 +237,7 @@ pub(super) fn build_request(
         job_names: scope.job.clone(),
         thorough: scope.thorough,
         each_call: false,
+        each_site: true,
         real_time: scope.real_time,
         point: arguments.point.clone(),
         only: Vec::new(),
