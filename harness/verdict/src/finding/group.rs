@@ -1,5 +1,7 @@
 //! Joins the windows that one change would fix.
 
+use std::cmp::Reverse;
+
 use rehearsal_manifest::presets::Shape;
 
 use super::member::{Member, is_same_code};
@@ -63,7 +65,13 @@ pub(super) fn group(mut members: Vec<Member<'_>>) -> Vec<Group<'_>> {
         }
     }
     for Group(members) in &mut groups {
-        members.sort_by_key(|member| (member.is_warning(), member.rank));
+        members.sort_by_cached_key(|member| {
+            (
+                member.is_warning(),
+                member.rank,
+                Reverse(member.referrers()),
+            )
+        });
     }
     groups
 }
@@ -203,7 +211,9 @@ impl<'a> Group<'a> {
                 .delivery_before(member.example())
                 .is_some_and(|call| call.job.is_some())
         };
-        if !is_same_job || !is_named(one) && !one.example().load().is_sample() {
+        // Jobs and routes that share a line share its finding.
+        let is_shared = one.shares_line_with(two);
+        if !is_shared && (!is_same_job || !is_named(one) && !one.example().load().is_sample()) {
             return false;
         }
         match one.diagnosis.shape() {

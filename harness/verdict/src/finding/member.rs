@@ -13,7 +13,7 @@ use crate::compare::Difference;
 use crate::judge::damage::{Damaged, Window, windows};
 use crate::model::conflict::actor;
 use crate::model::fault_kind::FaultKind::Race;
-use crate::model::flow::{CallKind, Flow, FlowCall};
+use crate::model::flow::{CallKind, Flow, FlowCall, Source};
 use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
 use crate::model::point::{TestCase, TestKey};
@@ -132,6 +132,50 @@ impl Member<'_> {
             (None, None) => one.shape == two.shape,
             (Some(_), None) | (None, Some(_)) => false,
         })
+    }
+
+    /// Returns whether both do the same damage, and the same line of the application is to blame.
+    pub(super) fn shares_line_with(&self, other: &Member<'_>) -> bool {
+        let [one, two] = [self.suspect(), other.suspect()];
+        self.window.key.state == other.window.key.state
+            && one.zip(two).is_some_and(|(one, two)| {
+                matches!(one.source, Some(Source::Line { .. }))
+                    && one.source == two.source
+                    && is_same_code(one, two)
+            })
+    }
+
+    fn suspect(&self) -> Option<&FlowCall> {
+        let blamed = self.diagnosis.cause.and_then(|cause| cause.blamed);
+        blamed.or_else(|| self.target())
+    }
+
+    /// Returns how many other damaged tables refer to the record of this member.
+    pub(super) fn referrers(&self) -> usize {
+        let Some(own) = self
+            .window
+            .difference()
+            .filter(|own| !own.content.key.is_empty())
+        else {
+            return 0;
+        };
+        // A short value is equal to another by chance.
+        let ids: Vec<_> = own
+            .content
+            .identity()
+            .filter(|id| id.to_string().len() > 4)
+            .collect();
+        let others = self.window.example().differences.iter().filter(|other| {
+            let mut leaves = other.content.leaves.iter();
+            other.store != own.store
+                && leaves.any(|(path, value)| {
+                    ids.contains(&value) && other.content.key != [path.as_str()]
+                })
+        });
+        others
+            .map(|other| &other.store)
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 
     /// Returns whether the cause and the fix of this member are right for `later` too.
