@@ -298,7 +298,7 @@ impl<'a> Tests<'a> {
     fn describe_break(&self, first: &Outcome) -> String {
         let broken = || self.broken.iter();
         if let Some(time) = broken().filter_map(|outcome| outcome.outlasted).min() {
-            return format!("outlasts an outage of only {}", describe(time));
+            return format!("sets a job aside within {} of an outage", describe(time));
         }
         let with_victim = broken().find(|outcome| outcome.test.load().victim.is_some());
         match with_victim.or((self.guarantee == Guarantee::Poison).then_some(&first)) {

@@ -79,7 +79,7 @@ impl Reuse {
         let reruns = reruns.map(|(cause, kinds)| format!("{}, because {cause}", list(kinds)));
         let reused = reused.into_iter().map(|text| ("reused", text));
         let resumed = (!self.resumed.is_empty()).then(|| {
-            let text = format!("{}, as far as an earlier run has got", list(&self.resumed));
+            let text = format!("{}, from where an earlier run stopped", list(&self.resumed));
             ("resumed", text)
         });
         reused
