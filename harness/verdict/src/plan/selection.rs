@@ -7,6 +7,7 @@
 //! | A worker library's own call | The same, but for only one kind of message |
 //! | A call of a job that runs alike for several samples | The same, but for only one sample |
 //! | A call with which many routes begin | The same, but for only one route |
+//! | A call in a long loop | The same, but in only its first two rounds and its last |
 //! | A write that fills a cache | A kill, and one error after each effect |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,8 @@ use crate::plan::TestPlan;
 
 /// A fault in the second round of a loop already leaves a part of the work done.
 const MAX_SAMPLED_ROUNDS: u32 = 2;
+/// Fewer equal calls may come from different lines, such as the updates of one status.
+const MIN_LOOP_ROUNDS: usize = 8;
 /// Two routes can begin with the same query, and each handle its errors in its own way. Calls that more routes
 /// share come from middleware.
 const MIN_SHARING_ROUTES: usize = 3;
@@ -42,6 +45,7 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
             test.fault.is_system_wide()
                 || !is_repeated_job(test, plan)
                     && !is_late_in_loop(test)
+                    && !(request.each_site && is_amid_loop(test, plan.flow_of(test)))
                     && selection.admit(test, plan.flow_of(test))
                     && !is_in_middleware(test, &all, plan)
         })
@@ -80,6 +84,18 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
 fn is_late_in_loop(test: &TestCase) -> bool {
     let round = test.points().map(|point| point.nth).min();
     test.kind.as_deref().is_some_and(is_sample) && round > Some(MAX_SAMPLED_ROUNDS)
+}
+
+/// Returns whether `test` is in a long loop, and in neither of its first two rounds nor its last.
+fn is_amid_loop(test: &TestCase, flow: &Flow) -> bool {
+    let is_inner = |point: &CrashPoint| {
+        let calls = flow.calls_of(point.process.as_str());
+        let rounds = calls.filter(|call| point.call.covers(&call.call)).count();
+        rounds >= MIN_LOOP_ROUNDS && point.nth > MAX_SAMPLED_ROUNDS && (point.nth as usize) < rounds
+    };
+    test.messages == 1 + u32::from(test.fault == FaultKind::Race)
+        && test.points().next().is_some()
+        && test.points().all(is_inner)
 }
 
 /// Returns whether an earlier sample makes the process of `test` run the same jobs with the same calls.
@@ -257,10 +273,14 @@ mod tests {
         plan
     }
 
+    fn request() -> Request {
+        Request::new(String::new(), std::path::PathBuf::new())
+    }
+
     fn kept(fault: FaultKind, calls: &str, kinds: &[&str]) -> String {
         let mut plan = plan(fault, calls, kinds);
         let planned = plan.tests.len();
-        reduce(&mut plan);
+        reduce(&mut plan, &request());
         assert_eq!(plan.tests.len() + plan.coverage.left_out, planned);
         let calls = plan
             .tests
@@ -271,11 +291,11 @@ mod tests {
     }
 
     #[test]
-    fn each_actor_gets_one_error_at_a_read() {
+    fn each_actor_gets_one_error_at_each_query() {
         let calls = "select ?, select from a, select from b, update a, receive, select from c";
         assert_eq!(
             kept(FaultKind::Rejected, calls, &["pay"]),
-            "select from a, update a, receive, select from c"
+            "select from a, select from b, update a, receive, select from c"
         );
         assert_eq!(
             kept(FaultKind::LostReply, calls, &["pay"]),
@@ -346,7 +366,7 @@ mod tests {
                 all.flows.extend(one.flows);
                 all.tests.extend(one.tests);
             }
-            reduce(&mut all);
+            reduce(&mut all, &request());
             all.tests.len()
         };
         assert_eq!(count(&["a", "b"]), 4);
@@ -416,7 +436,7 @@ mod tests {
             fault: FaultKind::Redelivered,
             ..kills[0].clone()
         });
-        reduce(&mut early_ack);
+        reduce(&mut early_ack, &request());
         assert_eq!(early_ack.tests.len(), kills.len());
     }
 
@@ -439,6 +459,18 @@ mod tests {
             ["pay", "ship"],
             ["mail", "mail"]
         ));
+    }
+
+    #[test]
+    fn a_long_loop_is_tested_at_its_start_and_its_end() {
+        let tested = |rounds: u32| {
+            let flow = flow(&vec!["update a"; rounds as usize].join(", "));
+            let is_tested =
+                |round: &u32| !is_amid_loop(&nth(test(FaultKind::Kill, "update a"), *round), &flow);
+            (1..=rounds).filter(is_tested).collect::<Vec<_>>()
+        };
+        assert_eq!(tested(1000), [1, 2, 1000]);
+        assert_eq!(tested(4), [1, 2, 3, 4]);
     }
 
     #[test]
