@@ -436,7 +436,8 @@ pub enum ManifestErrorKind {
 }
 
 /// The message for YAML that exceeds the parser's size limits.
-pub(crate) const TOO_LARGE: &str = "the file is too large once its aliases are expanded";
+pub(crate) const TOO_LARGE: &str =
+    "the file is nested more than 16 levels deep, or expands to more than 50,000 values";
 
 /// Returns the parser's error message without its location.
 pub(crate) fn yaml_message(error: &serde_yaml::Error) -> String {
