@@ -298,7 +298,9 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
     let mut files = Vec::new();
     for entry in entries {
         let path = entry.path();
-        if path.is_dir() || is_feature(&path) {
+        // Editors and archives from macOS put hidden files beside a feature.
+        let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
+        if !is_hidden && (path.is_dir() || is_feature(&path)) {
             files.extend(feature_files(&path)?);
         }
     }
