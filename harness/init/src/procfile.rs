@@ -75,11 +75,11 @@ fn names_port(command: &str) -> bool {
 
 /// A command is for a shell, whose variables must not be taken for placeholders.
 fn words(command: &str) -> Result<Vec<String>, InitError> {
-    let sets_variable = command
-        .split(' ')
-        .next()
-        .is_some_and(|word| word.contains('='));
-    if command.contains('$') || sets_variable {
+    let first = command.split(' ').next().unwrap_or_default();
+    let needs_shell = command.contains(['$', ';', '#', '`', '*', '~', '|', '&', '<', '>', '('])
+        || first.contains('=')
+        || ["exec", "cd", "source", "."].contains(&first);
+    if needs_shell {
         return Ok(vec!["sh".to_owned(), "-c".to_owned(), literal(command)]);
     }
     split(command)
@@ -116,6 +116,13 @@ mod tests {
             add(&format!("web: {command}"), &mut draft).unwrap();
             let environment = &draft.processes[0].environment;
             assert_eq!(environment.contains_key("PORT"), gets_port, "{command}");
+        }
+    }
+
+    #[test]
+    fn the_syntax_of_a_shell_gets_a_shell() {
+        for command in ["migrate; serve", "exec serve", "serve # the API"] {
+            assert_eq!(words(command).unwrap(), ["sh", "-c", command]);
         }
     }
 
