@@ -138,7 +138,7 @@ fn require<'a, T>(name: &str, value: Option<&'a T>) -> Result<&'a T, ApiError> {
 /// Returns the queue name in a queue URL. The host is ignored, because a queue can be reached
 /// through many hosts.
 ///
-/// The URL must end in `/ACCOUNT/NAME`. If it has another account's ID (12 digits), the queue is
+/// The URL must end in `/ACCOUNT/NAME`, or be only the name. If it has another account's ID (12 digits), the queue is
 /// not found. On success, this function also records the client's port as a caller of the queue.
 fn queue_name_from_url<'a>(shared: &Shared, url: Option<&'a String>) -> Result<&'a str, ApiError> {
     let url = require("QueueUrl", url)?;
@@ -149,7 +149,10 @@ fn queue_name_from_url<'a>(shared: &Shared, url: Option<&'a String>) -> Result<&
     let mut parts = path.rsplit('/');
     let name = parts.next().unwrap_or_default();
     match parts.next() {
-        Some(account) if account == shared.config.account && !name.is_empty() => {
+        account
+            if account.is_none_or(|account| account == shared.config.account)
+                && !name.is_empty() =>
+        {
             shared.callers.record(name);
             Ok(name)
         }

@@ -73,7 +73,7 @@ async fn bad_requests_get_aws_errors() {
         ),
         (
             "SendMessage",
-            json!({ "QueueUrl": "nonsense", "MessageBody": "x" }).to_string(),
+            json!({ "QueueUrl": "no/queue", "MessageBody": "x" }).to_string(),
             "InvalidAddress",
         ),
         ("MakeCoffee", "{}".to_owned(), "UnknownOperationException"),
