@@ -103,5 +103,15 @@ fn is_same_request(one: &HttpRequest, other: &HttpRequest) -> bool {
     one.method == other.method
         && one.path == other.path
         && one.query == other.query
-        && one.body == other.body
+        && (one.body == other.body || parts(one).is_some_and(|own| Some(own) == parts(other)))
+}
+
+/// Returns the parts of a multipart body. Clients choose a new boundary for each attempt.
+fn parts(request: &HttpRequest) -> Option<Vec<&[u8]>> {
+    let mut headers = request.headers.iter();
+    let (_, content_type) = headers.find(|(name, _)| name == "content-type")?;
+    let (_, parameters) = content_type.split_once("boundary=")?;
+    let boundary = parameters.split(';').next()?.trim_matches([' ', '"']);
+    let delimiter = regex::bytes::Regex::new(&regex::escape(&format!("--{boundary}"))).ok()?;
+    Some(delimiter.split(&request.body).collect())
 }
