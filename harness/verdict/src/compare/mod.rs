@@ -19,8 +19,10 @@ mod item;
 mod pattern;
 
 pub(crate) use self::blend::{Deviation, DeviationKind, References};
+#[cfg(test)]
+pub(crate) use self::difference::Content;
+pub(crate) use self::difference::looks_like_bookkeeping;
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
-pub(crate) use self::difference::{Content, looks_like_bookkeeping};
 pub use self::difference::{describe_all, ignore_hint, ignore_line};
 pub use self::expected::Comparison;
 pub(crate) use self::expected::Expected;

@@ -35,7 +35,7 @@ pub(crate) struct Spot<'a> {
     pub(super) test: &'a TestCase,
     pub(super) flow: &'a Flow,
     pub(crate) point: &'a CrashPoint,
-    pub(super) target: &'a FlowCall,
+    pub(crate) target: &'a FlowCall,
     /// The calls of the same process before `target`.
     pub(crate) earlier: Vec<&'a FlowCall>,
     /// The calls at the test's own point, and at the points that were merged into it.

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use rehearsal_core::call::ReplyKind;
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::state::StoreKind;
@@ -25,11 +24,9 @@ pub(super) fn unsent_notifications(judge: &Judge<'_>, calls: &[AnsweredCall]) ->
         startup.any(|own| own.call.dependency == sent.dependency && is_subscription(&own.call))
     };
     let count = |calls: &[AnsweredCall], sent: &NormalizedCall| {
-        let same = calls.iter().filter(|answered| {
-            *answered.call.normalized == *sent
-                && answered.kind != ReplyKind::Error
-                && !answered.is_in_transaction
-        });
+        let same = calls
+            .iter()
+            .filter(|answered| *answered.call.normalized == *sent && !answered.is_in_transaction);
         same.map(|answered| answered.call.values[1])
             .collect::<BTreeSet<_>>()
             .len()
