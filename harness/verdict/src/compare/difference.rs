@@ -52,7 +52,7 @@ pub(crate) struct Content {
     pub(crate) is_new: bool,
     /// Whether another record of the test has all the same values, even the generated ones.
     pub(crate) is_identical: bool,
-    /// For a key that expires: the time from the start of its deployment until it does.
+    /// For a key that expires: its remaining lifetime, and the time that the test has skipped.
     pub(crate) lifetime: Option<Duration>,
 }
 

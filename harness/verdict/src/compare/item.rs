@@ -50,10 +50,6 @@ impl Period {
         *self.range.end()
     }
 
-    pub(super) fn length(&self) -> Duration {
-        Duration::try_from_secs_f64(self.end() - self.start()).unwrap_or_default()
-    }
-
     /// Returns whether the system did no work around any of `times`.
     pub(super) fn was_silent(&self, times: &RangeInclusive<f64>) -> bool {
         let mut silences = self.silences.iter();

@@ -17,6 +17,7 @@ use rehearsal_manifest::protocol::{QueueOperation, queue_operation};
 use rehearsal_manifest::sample::action_of;
 use rehearsal_manifest::{Dependency, Manifest, Submit};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::compare::Difference;
 use crate::model::fault_kind::{FaultClass, FaultKind};
@@ -550,11 +551,20 @@ impl Flow {
 
     /// Returns whether `key` is one that a worker library keeps for itself.
     pub(crate) fn is_library_key(&self, key: &Difference) -> bool {
+        // An address lacks the words that are joined to an ID, as in `celery-task-meta-ID`.
+        let full_name = key.content.leaves.get("key").and_then(Value::as_str);
+        let name = full_name.or_else(|| Some(key.address.split_once('/')?.1));
+        // A key outside database 0 has a prefix such as `db1:`.
+        let name = name.map(|name| {
+            let parts = name
+                .strip_prefix("db")
+                .and_then(|rest| rest.split_once(':'));
+            parts
+                .filter(|(number, _)| number.parse::<u16>().is_ok())
+                .map_or(name, |(_, rest)| rest)
+        });
         self.libraries.iter().any(|library| {
-            let name = key
-                .address
-                .strip_prefix(&format!("{}/", library.dependency));
-            name.is_some_and(|name| library.owns(name))
+            library.dependency.as_str() == key.store && name.is_some_and(|name| library.owns(name))
         })
     }
 
