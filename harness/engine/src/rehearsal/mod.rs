@@ -1361,6 +1361,11 @@ impl Rehearsal {
         Ok(Ok(snapshot))
     }
 
+    /// Returns whether a process may have learned how often a message was delivered.
+    pub fn has_shown_delivery_count(&self) -> bool {
+        self.coordinator.has_shown_delivery_count()
+    }
+
     /// Returns the two idempotency keys with which a service has got the same write, if there is such a write.
     pub fn changed_keys(&self) -> Option<[String; 2]> {
         let requests = &self.dependencies.requests;

@@ -38,7 +38,11 @@ pub(super) async fn follow_loop(
             .iter()
             .any(|(dependency, queue)| has(dependency, queue))
     };
-    let shows_counts = !any_queue(|dependency, queue| dependency.config.counts_deliveries(queue));
+    let has_limit =
+        any_queue(|dependency, queue| dependency.config.redrive_policy(queue).is_some());
+    // A count that only the queue has can end the loop if the queue has a limit, or if the worker reads it.
+    let shows_counts = !any_queue(|dependency, queue| dependency.config.counts_deliveries(queue))
+        || !has_limit && !rehearsal.has_shown_delivery_count();
     // A library often counts the attempt when it takes a job back, which the harness must then leave to it.
     let recovers_itself = any_queue(|dependency, _| {
         let mode = dependency.protocol.receive_mode();
@@ -63,8 +67,6 @@ pub(super) async fn follow_loop(
         let is_over = is_uncounted || attempts >= MAX_ATTEMPTS;
         if is_over {
             rehearsal.disarm(triggered.fault);
-            let has_limit =
-                any_queue(|dependency, queue| dependency.config.redrive_policy(queue).is_some());
             let evidence = if is_uncounted {
                 EndlessLoop::Uncounted
             } else {

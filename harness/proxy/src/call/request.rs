@@ -99,6 +99,11 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         None
     }
 
+    /// Returns whether the reply to this poll can tell how often a message was delivered.
+    fn may_show_delivery_count(&self) -> bool {
+        true
+    }
+
     /// Returns whether the request may change state, regardless of its reply.
     fn may_change_state(&self) -> bool {
         false

@@ -130,6 +130,13 @@ impl ProtocolRequest for SqsRequest {
         self.body["VisibilityTimeout"].as_u64()
     }
 
+    fn may_show_delivery_count(&self) -> bool {
+        let lists = ["AttributeNames", "MessageSystemAttributeNames"]
+            .map(|name| self.body[name].as_array());
+        let mut names = lists.into_iter().flatten().flatten();
+        names.any(|name| name == "All" || name == "ApproximateReceiveCount")
+    }
+
     fn may_change_state(&self) -> bool {
         !self.action.starts_with("Get") && !self.action.starts_with("List")
     }

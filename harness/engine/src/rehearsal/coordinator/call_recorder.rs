@@ -105,6 +105,9 @@ impl CallRecorder {
             }
             let requested = state.activity.polled_queues(call);
             if let Some(max) = requested.iter().map(|(_, max)| *max).max() {
+                self.shared
+                    .has_shown_count
+                    .fetch_or(request.may_show_delivery_count(), Ordering::Relaxed);
                 self.shared.history().append(Event::Receiving {
                     call: call.id,
                     incarnation: incarnation.clone(),

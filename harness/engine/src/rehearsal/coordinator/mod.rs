@@ -333,6 +333,13 @@ impl Coordinator {
         &self.0.effects
     }
 
+    pub(crate) fn has_shown_delivery_count(&self) -> bool {
+        self.0
+            .shared
+            .has_shown_count
+            .load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     pub(crate) fn messages(&self) -> &MessageTracker {
         &self.0.messages
     }

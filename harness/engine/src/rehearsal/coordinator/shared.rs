@@ -132,6 +132,8 @@ pub(super) struct Shared {
     state: Mutex<State>,
     payloads: Payloads,
     time: Time,
+    /// Whether a poll may have told its process how often a message was delivered.
+    pub(super) has_shown_count: std::sync::atomic::AtomicBool,
     /// This is held while listeners are switched between accepting and refusing.
     pub(super) switching: tokio::sync::Mutex<()>,
 }
@@ -166,6 +168,7 @@ impl Shared {
             state,
             payloads: Payloads::default(),
             time,
+            has_shown_count: false.into(),
             switching: tokio::sync::Mutex::default(),
         }
     }
