@@ -48,8 +48,8 @@ impl JobRegistry {
         periods.collect()
     }
 
-    /// No schedule repeats a message that has other arguments than its own.
-    fn period(&self, job: &str, body: &str) -> Option<Duration> {
+    /// Returns the period of a message. No schedule repeats one that has other arguments than its own.
+    pub fn period(&self, job: &str, body: &str) -> Option<Duration> {
         let own = self.schedules.iter().filter(|schedule| {
             schedule.job == job && schedule.arguments.iter().any(|form| contains(body, form))
         });

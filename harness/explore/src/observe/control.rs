@@ -201,6 +201,14 @@ async fn observe(
         .client()
         .registered_jobs()
         .await?;
+    let mut periods = jobs.periods(context.manifest());
+    periods.extend(fault_free.iter().filter_map(|(load, runs)| {
+        let (job, body) = first_job(context.manifest(), load, &runs[0])?;
+        Some((
+            load.kind.clone().unwrap_or_default(),
+            jobs.period(job, body)?,
+        ))
+    }));
     let recorded = FirstControls {
         routine: context.routine(),
         idle,
@@ -213,7 +221,7 @@ async fn observe(
         has_recurring_job: !observer.aging.into_inner().pending.is_empty(),
         fault_free,
         failed,
-        periods: jobs.periods(context.manifest()),
+        periods,
         registered_jobs: jobs.names,
         timer_calls: afterward
             .iter()
@@ -224,6 +232,18 @@ async fn observe(
         recorded,
         afterward,
     })
+}
+
+/// Returns the name and the body of the first job of `run`, unless a request has enqueued it. No schedule repeats that.
+fn first_job<'r>(
+    manifest: &Manifest,
+    load: &Load,
+    run: &'r FaultFree,
+) -> Option<(&'r str, &'r str)> {
+    let submit = manifest.messages.submit_of(load.kind.as_deref());
+    let job = run.calls.iter().find_map(|call| call.job.as_deref());
+    job.zip(run.delivered.as_deref())
+        .filter(|_| submit.role().is_none())
 }
 
 /// Returns whether a timer has written during only one of a load's two runs.

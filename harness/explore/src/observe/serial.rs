@@ -30,7 +30,7 @@ use crate::error::ExploreError;
 use crate::inject::kill_if_slow_to_exit;
 use crate::observe::overrun;
 use crate::source::TracedCall;
-use crate::system::deployment::{Context, Deployment, Ended, Paused};
+use crate::system::deployment::{Context, Deployment, Ended, Paused, message};
 use crate::system::timings::Part;
 
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.
@@ -295,6 +295,7 @@ async fn submit(run: &Serial, deployment: &Deployment) -> Result<Unchecked, Rehe
         calls: calls.next().unwrap_or_default(),
         next_calls: calls.next().unwrap_or_default(),
         accepted: client.accepted,
+        delivered: deployment.rehearsal().delivered_body(&message(1)),
         late: run.late.clone(),
         leaves_delayed: client.leaves_delayed,
         symptoms,

@@ -285,7 +285,9 @@ impl Behavior {
             .into_iter()
             .chain(job)
             .find_map(|name| manifest.explore.periodic.get(name));
-        declared.or_else(|| self.periods.get(kind?)).copied()
+        declared
+            .or_else(|| self.periods.get(kind.map_or("", String::as_str)))
+            .copied()
     }
 
     pub fn flow_of(&self, kind: Option<&String>) -> &Flow {

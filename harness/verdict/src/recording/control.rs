@@ -87,6 +87,9 @@ pub struct FaultFree {
     /// The calls that were made for the second message. Only a live test needs them.
     #[serde(skip)]
     pub next_calls: Vec<AnsweredCall>,
+    /// The body with which the first message was delivered. Only a live run needs it.
+    #[serde(skip)]
+    pub delivered: Option<String>,
     /// See [`Serial::late`].
     pub late: Vec<(Option<String>, LateWork)>,
     /// Whether a delayed message was still in a queue at the end.
