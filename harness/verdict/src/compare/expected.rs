@@ -13,7 +13,7 @@ use rehearsal_core::state::StoreKind;
 use serde_json::Value;
 
 use super::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
-use super::digests::Link;
+use super::digests::{Links, agreed_links, broken_links};
 use super::filter::{Filter, skeleton_address};
 use super::headers::AgreedHeaders;
 use super::item::{Item, Period, State, StoreId, subtract, text, without_generated};
@@ -42,7 +42,7 @@ pub(crate) struct Expected {
     consumed: Vec<Item>,
     unordered: Unordered,
     headers: AgreedHeaders,
-    links: Vec<Link>,
+    links: Links,
 }
 
 /// The arrays whose elements are in a different order in different fault-free runs, each with its
@@ -186,12 +186,9 @@ impl Expected {
         }
         let expiring = runs.iter();
         let expiring = expiring.map(|run| (filter.apply(&run.expiring, &run.period), &run.period));
-        let patterns = templates
-            .iter()
-            .flat_map(|template| template.patterns.values());
         Ok(Self {
             filter: Arc::clone(filter),
-            links: Link::among(&patterns.flat_map(Pattern::names).collect()),
+            links: agreed_links(filter, runs),
             templates,
             expiring: derive(&expiring.collect::<Vec<_>>()).ok(),
             consumed,
@@ -282,8 +279,10 @@ impl Expected {
             .iter()
             .filter(|(_, item)| unconsumed.contains(item));
         differences.extend(stale.map(|(template, item)| template.unchanged(item)));
-        let links = self.links.iter();
-        differences.extend(links.filter_map(|link| self.check_link(link, &matching, period)));
+        // Any other difference may be the record that had the source.
+        if differences.is_empty() {
+            differences = broken_links(&self.links, actual);
+        }
         differences.extend(self.headers.compare(actual, &differences));
         let expiry = extra_keys.iter().find_map(|key| {
             let lifetime = actual.lifetimes.get(&key.address())?.as_secs();
@@ -354,28 +353,6 @@ impl Expected {
         };
         differences.splice(0..0, missing.into_iter().map(describe));
         (differences, extra)
-    }
-
-    /// Describes the record that has the derived value of `link`, if that does not follow from its source.
-    fn check_link(
-        &self,
-        link: &Link,
-        matching: &Matching<'_, '_>,
-        period: &Period,
-    ) -> Option<Difference> {
-        let source = matching.bound.get(link.source.as_str())?;
-        let (template, item, path) = matching.assigned.iter().find_map(|(template, item)| {
-            let mut patterns = template.patterns.iter();
-            let (path, _) =
-                patterns.find(|(_, pattern)| pattern.names().any(|name| name == link.derived))?;
-            Some((template, item, path))
-        })?;
-        link.is_broken(source, matching.bound.values()).then(|| {
-            Difference::changed(
-                item,
-                vec![self.change(template, item, path.clone(), period)],
-            )
-        })
     }
 
     /// Returns whether `item` belongs to a whole new file or object that nothing refers to. `extra` has all

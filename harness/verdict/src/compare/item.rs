@@ -14,6 +14,7 @@ use rehearsal_core::state::{MAX_CACHE_LIFETIME, Record, Store, StoreKind, is_fil
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
+use super::digests::{Links, find_links};
 use super::pattern::words;
 
 /// A shorter generated name is more likely a serial number or a date than a random ID.
@@ -171,6 +172,8 @@ pub struct State {
     /// The addresses of the files that were opened for writing, even if they are unchanged or gone.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) written: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) links: Links,
     /// The time from the start of the deployment until the state was read.
     pub(super) period: Period,
 }
@@ -211,6 +214,7 @@ impl State {
             initial: Vec::new(),
             lifetimes: BTreeMap::new(),
             written: BTreeSet::new(),
+            links: Links::new(),
             period: Period {
                 range: seconds(started)..=seconds(now),
                 silences: Vec::new(),
@@ -254,6 +258,7 @@ impl State {
             state.removed.extend(removed);
             state.stores.push(id);
         }
+        state.links = find_links(&state.items);
         state
     }
 

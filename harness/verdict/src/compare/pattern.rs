@@ -176,18 +176,6 @@ impl Pattern {
         }
     }
 
-    /// Returns the names of its variables.
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        let parts = match self {
-            Self::Parts(parts) => parts.as_slice(),
-            Self::Exact(_) | Self::Any => &[],
-        };
-        parts.iter().filter_map(|part| match part {
-            Part::Variable(variable) => variable.name.as_deref(),
-            Part::Literal(_) | Part::Time { .. } => None,
-        })
-    }
-
     /// Returns whether the only varying parts are times.
     pub(super) fn is_time(&self) -> bool {
         let is_variable = |part: &Part| matches!(part, Part::Variable(_));
