@@ -1,3 +1,5 @@
+# These defects and their `worth` are model-labelled.
+
 # Dramatiq's counters for Prometheus, in one file for each process.
 metrics-files:
   worth: false-alarm

@@ -1,3 +1,5 @@
+# These defects and their `worth` are model-labelled.
+
 # This short window is Celery's, and no setting closes it.
 celery-window:
   worth: harmless

@@ -1,3 +1,5 @@
+# These defects and their `worth` are model-labelled.
+
 # No setting changes what Celery does if one of its own calls to Redis fails.
 celery-window:
   worth: harmless

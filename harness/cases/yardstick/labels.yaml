@@ -1,3 +1,5 @@
+# These defects and their `worth` are model-labelled.
+
 # Celery pops a message before it records it as unacknowledged. No setting closes that window.
 celery-window:
   worth: harmless
