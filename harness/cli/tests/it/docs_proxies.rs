@@ -1,4 +1,4 @@
-//! Checks that every test cited in `docs/concepts/proxies.md` exists.
+//! Checks that every test cited in `docs/tested-properties.md` exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ fn defines_test(text: &str, name: &str) -> bool {
 
 #[test]
 fn cited_tests_exist() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/concepts/proxies.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/tested-properties.md");
     let page = fs::read_to_string(page).unwrap();
     let mut cited = 0;
     let mut missing = Vec::new();
@@ -83,7 +83,7 @@ fn cited_tests_exist() {
     }
     assert_eq!(
         missing, [""; 0],
-        "docs/concepts/proxies.md cites tests or files that do not exist"
+        "docs/tested-properties.md cites tests or files that do not exist"
     );
     assert!(cited > 60, "the page cites only {cited} tests");
 }
