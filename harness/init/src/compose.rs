@@ -9,6 +9,7 @@ use rehearsal_core::env_file::{Variables, parse_env_file, referenced_variables, 
 use serde_json::Value;
 
 use super::InitError;
+use super::compose_tags::{Tags, remove};
 use super::draft::Environment;
 
 /// Deeper chains of `include` or `extends` are treated as cycles.
@@ -21,6 +22,7 @@ const UNSUPPORTED_KEYS: &[&str] = &[
     "secrets",
     "configs",
     "extra_hosts",
+    "pre_start",
     "post_start",
     "pre_stop",
 ];
@@ -37,6 +39,18 @@ pub(super) struct Compose {
     /// The names of the variables that the Compose files refer to.
     pub(super) substituted: BTreeSet<String>,
     variables: Variables,
+    /// The definitions of each service that have been read, in the order in which they apply.
+    layers: IndexMap<String, Vec<Layer>>,
+}
+
+/// One definition of a service. Later files and `extends` add more.
+#[derive(Debug)]
+struct Layer {
+    keys: Value,
+    /// The file and the service, for errors.
+    place: String,
+    /// The directory to which its paths are relative.
+    directory: PathBuf,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -70,6 +84,8 @@ pub(super) struct Service {
 pub(super) struct Build {
     pub(super) context: PathBuf,
     pub(super) dockerfile: Option<String>,
+    /// The text of a Dockerfile that stands in the Compose file.
+    pub(super) inline: Option<String>,
     pub(super) target: Option<String>,
     pub(super) arguments: Environment,
 }
@@ -100,6 +116,7 @@ struct ComposeFile<'a> {
     /// The directory to which the paths in the file are relative.
     directory: &'a Path,
     content: &'a Value,
+    tags: &'a Tags,
 }
 
 impl Compose {
@@ -121,11 +138,25 @@ impl Compose {
         for file in files {
             compose.add_file(file, directory, 0)?;
         }
+        let mut links = Vec::new();
+        for (name, layers) in std::mem::take(&mut compose.layers) {
+            let mut service = Service::default();
+            for layer in layers {
+                compose.apply(&mut service, &layer)?;
+                links.extend(strings(&layer.keys["links"]));
+            }
+            compose.services.insert(name, service);
+        }
+        for (name, alias) in links.iter().filter_map(|link| link.split_once(':')) {
+            if let Some(service) = compose.services.get_mut(name) {
+                service.aliases.push(alias.to_owned());
+            }
+        }
         Ok(compose)
     }
 
     fn add_file(&mut self, path: &Path, directory: &Path, depth: usize) -> Result<(), InitError> {
-        let file = self.load(path, depth)?;
+        let (file, tags) = self.load(path, depth)?;
         if !file["services"].is_object() && !file["include"].is_array() {
             return Err(InitError::new(
                 format!("{}: the `services` key is missing", path.display()),
@@ -148,24 +179,28 @@ impl Compose {
         if let (Some(name), 0) = (file["name"].as_str(), depth) {
             name.clone_into(&mut self.name);
         }
+        for replacement in &tags.0 {
+            if let [section, name] = &replacement.path[..]
+                && section == "services"
+            {
+                self.layers.shift_remove(name);
+            }
+        }
         for (name, _) in file["services"].as_object().into_iter().flatten() {
-            let mut service = self.services.get(name).cloned().unwrap_or_default();
-            self.resolve(
-                &mut service,
-                ComposeFile {
-                    path,
-                    directory,
-                    content: &file,
-                },
-                name,
-                depth,
-            )?;
-            self.services.insert(name.clone(), service);
+            let mut layers = std::mem::take(self.layers.entry(name.clone()).or_default());
+            let file = ComposeFile {
+                path,
+                directory,
+                content: &file,
+                tags: &tags,
+            };
+            self.resolve(&mut layers, file, name, depth)?;
+            self.layers.insert(name.clone(), layers);
         }
         Ok(())
     }
 
-    fn load(&mut self, path: &Path, depth: usize) -> Result<Value, InitError> {
+    fn load(&mut self, path: &Path, depth: usize) -> Result<(Value, Tags), InitError> {
         let error =
             |reason: String, help| InitError::new(format!("{}: {reason}", path.display()), help);
         if depth > MAX_DEPTH {
@@ -186,17 +221,22 @@ impl Compose {
             leading_zero_numbers_as_strings: true,
             budget: serde_yaml::budget! { enforce_alias_anchor_ratio: false },
         };
-        let mut file: Value = serde_yaml::from_str_with_options(&text, options)
-            .map_err(|cause| error(format!("invalid YAML: {cause}"), FIX_HELP))?;
+        let invalid = |cause| error(format!("invalid YAML: {cause}"), FIX_HELP);
+        let mut file: Value =
+            serde_yaml::from_str_with_options(&text, options.clone()).map_err(invalid)?;
+        let tags: Tags = serde_yaml::from_str_with_options(&text, options).map_err(invalid)?;
+        for reset in tags.0.iter().filter(|tag| tag.is_reset) {
+            remove(&mut file, &reset.path);
+        }
         substitute_all(&mut file, &self.variables, "")
             .map_err(|message| error(message, FIX_HELP))?;
-        Ok(file)
+        Ok((file, tags))
     }
 
-    /// Applies the definition of the service `name` in `file`, after the one that it extends.
+    /// Adds the definition of the service `name` in `file`, after the one that it extends.
     fn resolve(
         &mut self,
-        service: &mut Service,
+        layers: &mut Vec<Layer>,
         file: ComposeFile<'_>,
         name: &str,
         depth: usize,
@@ -205,11 +245,10 @@ impl Compose {
             path,
             directory,
             content,
+            tags,
         } = file;
-        let error = |reason: &str| {
-            let message = format!("{}: services.{name}: {reason}", path.display());
-            InitError::new(message, FIX_HELP)
-        };
+        let place = format!("{}: services.{name}", path.display());
+        let error = |reason: &str| InitError::new(format!("{place}: {reason}"), FIX_HELP);
         let keys = &content["services"][name];
         if !keys.is_object() {
             return Err(error("expected a service with keys such as `image`"));
@@ -222,16 +261,40 @@ impl Compose {
             let base = base.ok_or_else(|| error("`extends` needs a `service`"))?;
             if let Some(other) = extends["file"].as_str() {
                 let other = directory.join(other);
+                let (content, tags) = &self.load(&other, depth + 1)?;
                 let file = ComposeFile {
                     path: &other,
                     directory: directory_of(&other),
-                    content: &self.load(&other, depth + 1)?,
+                    content,
+                    tags,
                 };
-                self.resolve(service, file, base, depth + 1)?;
+                self.resolve(layers, file, base, depth + 1)?;
             } else {
-                self.resolve(service, file, base, depth + 1)?;
+                self.resolve(layers, file, base, depth + 1)?;
             }
         }
+        let service = ["services", name].map(str::to_owned);
+        let replaced = tags.0.iter().map(|tag| tag.path.strip_prefix(&service));
+        for path in replaced.flatten() {
+            for layer in &mut *layers {
+                remove(&mut layer.keys, path);
+            }
+        }
+        layers.push(Layer {
+            keys: keys.clone(),
+            place,
+            directory: directory.to_owned(),
+        });
+        Ok(())
+    }
+
+    fn apply(&mut self, service: &mut Service, layer: &Layer) -> Result<(), InitError> {
+        let Layer {
+            keys,
+            place,
+            directory,
+        } = layer;
+        let error = |reason: &str| InitError::new(format!("{place}: {reason}"), FIX_HELP);
         for (key, words) in [
             ("entrypoint", &mut service.entrypoint),
             ("command", &mut service.command),
@@ -292,6 +355,7 @@ impl Compose {
             None => {}
         }
         set(&mut build.dockerfile, &keys["dockerfile"]);
+        set(&mut build.inline, &keys["dockerfile_inline"]);
         set(&mut build.target, &keys["target"]);
         build.arguments.extend(self.pairs(&keys["args"]));
     }

@@ -45,7 +45,8 @@ pub(super) fn inspect(image: &str) -> Option<ImageConfig> {
 /// Reads the target stage of a Dockerfile, or its last stage.
 pub(super) fn from_dockerfile(build: &Build) -> Option<ImageConfig> {
     let file = build.dockerfile.as_deref().unwrap_or("Dockerfile");
-    let text = fs::read_to_string(build.context.join(file)).ok()?;
+    let read = || fs::read_to_string(build.context.join(file)).ok();
+    let text = build.inline.clone().or_else(read)?;
     let joined = text.replace("\\\r\n", " ").replace("\\\n", " ");
     let mut stages: BTreeMap<&str, ImageConfig> = BTreeMap::new();
     let mut stage = "";

@@ -5,6 +5,7 @@
 //! queues and routes that its traffic reveals. This crate prints nothing.
 
 mod compose;
+mod compose_tags;
 mod draft;
 mod embedded;
 mod error;

@@ -439,6 +439,60 @@ fn only_servers_become_dependencies() {
 }
 
 #[test]
+fn tags_remove_and_replace_earlier_values() {
+    let compose = "services:
+  cache: { image: redis }
+  worker:
+    build: .
+    command: [python3, worker.py, --debug]
+    environment: [TASKS_EAGER=1, REGION=north]
+    ports: [5678]
+  mailer: { build: ., environment: { DRY_RUN: 1 } }
+  unused: { build: . }
+";
+    let changes = "services:
+  worker:
+    command: !reset null
+    ports: !reset []
+    environment:
+      TASKS_EAGER: !reset null
+  mailer:
+    environment: !override { SENDER: shop }
+  unused: !reset null
+";
+    let files = [
+        ("compose.yaml", compose),
+        ("compose.override.yaml", changes),
+        (
+            "Dockerfile",
+            "FROM python\nCMD [\"python3\", \"worker.py\"]",
+        ),
+    ];
+    let manifest = init(&files, &["--no-record", "--driver", "processes"]).manifest;
+    assert_contains(&manifest, &["REGION", "SENDER", "worker.py"]);
+    for removed in ["--debug", "TASKS_EAGER", "5678", "DRY_RUN", "unused"] {
+        assert!(!manifest.contains(removed), "{manifest}");
+    }
+}
+
+#[test]
+fn an_inline_dockerfile_a_link_and_a_hook_are_not_dropped() {
+    let compose = r#"services:
+  db: { image: postgres }
+  worker:
+    build: { dockerfile_inline: "FROM python\nCMD [\"python3\", \"inline.py\"]" }
+    links: ["db:database"]
+    environment: { DATABASE_URL: "postgresql://database/shop" }
+    pre_start: [{ command: python3 migrate.py }]
+"#;
+    let files = [("compose.yaml", compose)];
+    let manifest = init(&files, &["--no-record", "--driver", "processes"]).manifest;
+    assert_contains(&manifest, &["inline.py", "`pre_start`"]);
+    let has_alias = |line: &str| line.contains("address:") && line.contains("database");
+    assert!(manifest.lines().any(has_alias), "{manifest}");
+}
+
+#[test]
 fn an_override_file_and_quoted_scripts_are_read() {
     let compose = r#"services:
   broker: { image: rabbitmq }
