@@ -26,7 +26,6 @@ pub(crate) enum ErrorCode {
     InvalidMessageContents,
     InvalidParameterValue,
     MalformedRequest,
-    MessageNotInflight,
     MissingParameter,
     OverLimit,
     PurgeQueueInProgress,
@@ -60,7 +59,6 @@ impl ErrorCode {
             Self::MalformedRequest | Self::RequestTooLarge => {
                 "com.amazon.coral.service#SerializationException"
             }
-            Self::MessageNotInflight => "com.amazonaws.sqs#MessageNotInflight",
             Self::MissingParameter => "com.amazon.coral.service#MissingRequiredParameterException",
             Self::OverLimit => "com.amazonaws.sqs#OverLimit",
             Self::PurgeQueueInProgress => "com.amazonaws.sqs#PurgeQueueInProgress",
@@ -89,7 +87,6 @@ impl ErrorCode {
             Self::InvalidMessageContents => "InvalidMessageContents",
             Self::InvalidParameterValue => "InvalidParameterValue",
             Self::MalformedRequest | Self::RequestTooLarge => "MalformedInput",
-            Self::MessageNotInflight => "AWS.SimpleQueueService.MessageNotInflight",
             Self::MissingParameter => "MissingParameter",
             Self::OverLimit => "OverLimit",
             Self::PurgeQueueInProgress => "AWS.SimpleQueueService.PurgeQueueInProgress",

@@ -378,16 +378,12 @@ def change_deleted_message(k):
 
 @check("visibility")
 def change_visible_message(k):
-    """The visibility timeout of a message that is not in flight cannot be changed."""
+    """A visibility timeout that has passed can be extended until the message is received again."""
     url = k.queue()
     k.send(url)
     handle = k.receive_one(url, VisibilityTimeout=0)["ReceiptHandle"]
-    k.expect_error(
-        lambda: k.sqs.change_message_visibility(
-            QueueUrl=url, ReceiptHandle=handle, VisibilityTimeout=1
-        ),
-        "MessageNotInflight",
-    )
+    k.sqs.change_message_visibility(QueueUrl=url, ReceiptHandle=handle, VisibilityTimeout=30)
+    assert "Messages" not in k.sqs.receive_message(QueueUrl=url, WaitTimeSeconds=0)
 
 
 @check("deletion", core=True)

@@ -410,10 +410,6 @@ impl QueueStore {
                     "ReceiptHandle",
                     "Message does not exist or is not available for visibility timeout change.",
                 ),
-                VisibilityError::NotInFlight => ApiError::new(
-                    ErrorCode::MessageNotInflight,
-                    "The specified message isn't in flight.",
-                ),
                 VisibilityError::TooLong => ApiError::invalid_value(
                     seconds,
                     "VisibilityTimeout",

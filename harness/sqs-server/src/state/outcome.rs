@@ -43,6 +43,5 @@ impl Deletion {
 pub(crate) enum VisibilityError {
     Gone,
     Stale,
-    NotInFlight,
     TooLong,
 }

@@ -303,7 +303,8 @@ impl Queue {
         Deletion::Deleted
     }
 
-    /// Makes a message invisible for `seconds` from now, or visible if `seconds` is 0.
+    /// Makes a message invisible for `seconds` from now, or visible if `seconds` is 0. As on Amazon SQS, that
+    /// works after the timeout too, until the message is received again.
     pub(super) fn change_visibility(
         &mut self,
         receipt: Receipt,
@@ -314,9 +315,6 @@ impl Queue {
         let message = self.messages.get(&key).ok_or(VisibilityError::Gone)?;
         if receipt.receive < message.receives {
             return Err(VisibilityError::Stale);
-        }
-        if !matches!(message.state, MessageState::InFlight(_)) {
-            return Err(VisibilityError::NotInFlight);
         }
         let until = now.plus(Duration::from_secs(u64::from(seconds)));
         if until.since(message.last_received) > MAX_VISIBILITY_TIMEOUT {

@@ -197,13 +197,9 @@ fn visibility_changes_are_capped_at_twelve_hours() {
         .change_visibility("q", receipt, 43_182, at(18))
         .unwrap();
     state.change_visibility("q", receipt, 0, at(20)).unwrap();
-    assert_eq!(
-        state
-            .change_visibility("q", receipt, 5, at(20))
-            .unwrap_err()
-            .code,
-        ErrorCode::MessageNotInflight
-    );
+    state.change_visibility("q", receipt, 5, at(20)).unwrap();
+    assert!(receive(&mut state, "q", at(20)).is_empty());
+    state.change_visibility("q", receipt, 0, at(20)).unwrap();
     let again = receive(&mut state, "q", at(20));
     assert_eq!(bodies(&again), ["a"]);
     let superseded = state.change_visibility("q", receipt, 5, at(20));
