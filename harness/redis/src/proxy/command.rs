@@ -192,7 +192,7 @@ impl Command {
     pub(super) fn group_position(&self) -> Option<usize> {
         match self.name.as_str() {
             "XREADGROUP" => self.option("GROUP").map(|at| at + 1),
-            "XCLAIM" | "XAUTOCLAIM" | "XACK" => Some(1),
+            "XCLAIM" | "XAUTOCLAIM" | "XACK" | "XACKDEL" => Some(1),
             _ => None,
         }
     }
@@ -324,6 +324,8 @@ impl Command {
             ),
             "XACK" => self.entries(2),
             "XDEL" => self.entries(1),
+            // The keyword is followed by the number of IDs.
+            "XACKDEL" | "XDELEX" => self.option("IDS").map_or_default(|at| self.entries(at + 2)),
             "DEL" | "UNLINK" => keys
                 .iter()
                 .map(|key| Part {

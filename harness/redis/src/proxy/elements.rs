@@ -132,6 +132,7 @@ mod tests {
         assert_eq!(command("ZADD jobs NX CH 1 a 2 b").zadd_members().len(), 2);
         assert_eq!(command("DEL a b").parts().len(), 2);
         assert_eq!(command("XACK s g 1-0 2-0").parts().len(), 2);
+        assert_eq!(command("XACKDEL s g ACKED IDS 2 1-0 2-0").parts().len(), 2);
         assert_eq!(command("HSET h a 1 b 2").parts()[0].fields.len(), 2);
         assert_eq!(command("XCLAIM s g c 0 1-0 IDLE 5").parts().len(), 1);
         assert_eq!(command("BLPOP jobs 0").parts(), []);

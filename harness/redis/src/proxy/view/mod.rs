@@ -1039,7 +1039,7 @@ impl QueueView {
                     }
                 }
             }
-            "XACK" | "XDEL" => {
+            "XACK" | "XACKDEL" | "XDEL" | "XDELEX" => {
                 let Some(key) = key else { return };
                 state.finish_entries(&groups_at(&key), command, effects);
             }
@@ -1115,7 +1115,9 @@ const TRACKED_COMMANDS: &[&str] = &[
     "GETDEL",
     "XADD",
     "XACK",
+    "XACKDEL",
     "XDEL",
+    "XDELEX",
     "XGROUP",
     "ZREMRANGEBYSCORE",
 ];
@@ -1408,16 +1410,19 @@ impl ViewState {
         }
     }
 
-    /// Marks the stream entries in an `XACK` or `XDEL` command as finished. `XACK` affects only
-    /// entries that were delivered to a consumer. `XDEL` also affects undelivered entries.
+    /// Marks the stream entries in `command` as finished. An acknowledgment affects only entries that were
+    /// delivered to a consumer. A deletion also affects undelivered ones, unless it has the option `ACKED`.
     fn finish_entries(
         &mut self,
         queues: &[&RedisQueue],
         command: &Command,
         effects: &mut Vec<QueueEffect>,
     ) {
+        if command.name == "XDELEX" && command.option("ACKED").is_some() {
+            return;
+        }
         let can_finish = |element: &TrackedElement| {
-            command.name == "XDEL" || matches!(element.location, Location::Read { .. })
+            command.name.starts_with("XDEL") || matches!(element.location, Location::Read { .. })
         };
         for entry in command.parts().into_iter().filter_map(|part| part.entry) {
             self.add_to_all_groups(queues, &entry);
