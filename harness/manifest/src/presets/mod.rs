@@ -28,7 +28,7 @@ const QUEUE: &str = "{queue}";
 /// Stands for the start of all of the library's Redis keys.
 const PREFIX: &str = "{prefix}";
 /// A bookkeeping entry must start with this many literal characters, so that it cannot cover the
-/// application's own state.
+/// application's own state. A shorter prefix that `|` closes is enough, as in Sidekiq's `j|`.
 const MIN_LITERAL_LEN: usize = 3;
 
 macro_rules! files {
@@ -255,10 +255,9 @@ impl Preset {
             }
             let prefix = transport.default_prefix.as_deref().unwrap_or(PREFIX);
             let is_broad = |entry: &&String| {
-                entry
-                    .replace(PREFIX, prefix)
-                    .find(['*', '{'])
-                    .is_some_and(|at| at < MIN_LITERAL_LEN)
+                let entry = entry.replace(PREFIX, prefix);
+                let wildcard = entry.find(['*', '{']);
+                wildcard.is_some_and(|at| at < MIN_LITERAL_LEN && entry.get(1..at) != Some("|"))
             };
             if let Some(entry) = transport.bookkeeping.iter().find(is_broad) {
                 return Err(format!(

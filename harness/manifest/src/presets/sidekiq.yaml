@@ -12,7 +12,8 @@ redis:
   queues:
     "{queue}": { list: "queue:{queue}", dead_letter: dead }
     dead: { sorted_set: dead }
-  bookkeeping: ["stat:processed*", "stat:failed*", processes, process_cleanup, queues]
+  # The keys that start with `j|` and `h|` are the job metrics of Sidekiq 8.
+  bookkeeping: ["stat:processed*", "stat:failed*", "j|*|*", "h|*-*:*", processes, process_cleanup, queues]
   signs: [" stat:processed", SADD processes, "SADD queues"]
   recovery: 40s
   windows:
