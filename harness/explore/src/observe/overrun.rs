@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rehearsal_checker::history::Event;
 use rehearsal_core::evidence::Moment;
-use rehearsal_core::ids::{CallId, DependencyName};
+use rehearsal_core::ids::{CallId, Caller, DependencyName};
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_verdict::model::health::{Overrun, Symptoms};
 
@@ -18,9 +18,27 @@ const MARGIN: Duration = Duration::from_secs(3);
 struct Lease<'e> {
     dependency: &'e DependencyName,
     message_id: &'e str,
+    holder: &'e Caller,
     began: Moment,
     /// When its visibility timeout ends, or when its message was delivered again.
     ends: Option<Moment>,
+}
+
+/// Removes the lease that `caller` acknowledges. If an acknowledgment names only the message, as in a Redis
+/// stream, `receipt` is that of the latest delivery, which may have gone to another process.
+fn end<'e>(
+    leases: &mut HashMap<&str, Lease<'e>>,
+    receipt: &str,
+    caller: &Caller,
+) -> Option<Lease<'e>> {
+    let named = leases.get(receipt)?;
+    let own = leases
+        .iter()
+        .filter(|(_, lease)| named.holder != caller && lease.holder == caller)
+        .filter(|(_, lease)| lease.message_id == named.message_id)
+        .max_by_key(|(_, lease)| lease.began);
+    let receipt = own.map_or(receipt, |(receipt, _)| receipt).to_owned();
+    leases.remove(receipt.as_str())
 }
 
 /// Adds the longest job to `symptoms`, and the first that has acknowledged its message after its lease had ended.
@@ -47,6 +65,7 @@ pub(super) fn measure(deployment: &Deployment, symptoms: &mut Symptoms) {
             Event::Delivered {
                 call,
                 via: (_, dependency),
+                caller,
                 queue,
                 message_id,
                 receipt,
@@ -71,6 +90,7 @@ pub(super) fn measure(deployment: &Deployment, symptoms: &mut Symptoms) {
                     Lease {
                         dependency,
                         message_id,
+                        holder: caller,
                         began,
                         ends,
                     },
@@ -87,8 +107,13 @@ pub(super) fn measure(deployment: &Deployment, symptoms: &mut Symptoms) {
                 }
             }
             Event::Released { receipt, .. } => _ = leases.remove(receipt.as_str()),
-            Event::Deleted { call, receipt, .. } => {
-                if let Some((lease, now)) = leases.remove(receipt.as_str()).zip(times.get(call)) {
+            Event::Deleted {
+                call,
+                caller,
+                receipt,
+                ..
+            } => {
+                if let Some((lease, now)) = end(&mut leases, receipt, caller).zip(times.get(call)) {
                     let work = *now - lease.began;
                     symptoms.longest_job = symptoms.longest_job.max(Some(work));
                     symptoms.has_unknown_lease |= lease.ends.is_none() && work > MARGIN;

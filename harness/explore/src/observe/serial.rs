@@ -356,6 +356,9 @@ impl Client<'_> {
         }
         if !(has_late_work && self.run.defers_late_work) || is_last {
             self.await_late_work(number, first).await;
+            if has_late_work && self.run.defers_late_work {
+                self.await_slow_jobs(pause).await?;
+            }
             self.finish(pause).await?;
         } else {
             self.await_due_jobs(pause).await?;
@@ -399,6 +402,29 @@ impl Client<'_> {
                     .await;
             }
         }
+    }
+
+    /// Skips time until the jobs are done that a worker begins only after the slow job before them.
+    async fn await_slow_jobs(&self, pause: Duration) -> Result<(), RehearsalError> {
+        let deployment = self.deployment;
+        let is_running = |reason: &Reason| matches!(reason, Reason::Queue { in_flight: 1.., .. });
+        for _earlier_message in &self.calls {
+            deployment
+                .watch(async |_, quiet| Ok(quiet >= pause))
+                .await?;
+            if !deployment.pending().await?.iter().any(is_running) {
+                break;
+            }
+            let first = deployment.calls().answered.len();
+            let is_done = || {
+                let mut late = self.run.late.iter();
+                late.any(|(_, late)| late.is_among(&deployment.calls().answered[first..]))
+            };
+            deployment
+                .skip_until(horizon(deployment.manifest()), self.pace, is_done)
+                .await;
+        }
+        Ok(())
     }
 
     /// Waits until no work has been done for `pause`.
