@@ -134,6 +134,12 @@ pub struct Manifest {
 }
 
 impl Manifest {
+    /// Returns the default of the setting that a placeholder such as `setting.limit` names.
+    pub fn default_of(&self, placeholder: &str) -> Option<String> {
+        let setting = self.settings.get(placeholder.strip_prefix("setting.")?)?;
+        Some(setting.default.clone())
+    }
+
     /// Adds the samples beside the manifest as kinds of message.
     ///
     /// # Errors
@@ -305,10 +311,7 @@ impl Manifest {
             .map(|operator_command| &operator_command.command);
         let commands = processes.chain(operator).chain(&self.build);
         let commands = commands.chain(self.messages.commands());
-        let default = |placeholder: &str| {
-            let setting = self.settings.get(placeholder.strip_prefix("setting.")?);
-            setting.map(|setting| setting.default.clone())
-        };
+        let default = |placeholder: &str| self.default_of(placeholder);
         // With a dummy host in place of a URL placeholder, the literal rest of the URL can be
         // searched for secrets.
         let any_url = |placeholder: &str| {

@@ -172,7 +172,9 @@ impl CallKind {
             (false, true) => Self::Acknowledge,
             _ if answered.sent > 0 || is_unconfirmed_send(answered) => Self::Enqueue,
             _ => match service {
-                Some(service) if answered.wrote => Self::of_request(service, &call.signature),
+                Some(service) if answered.wrote => {
+                    Self::of_request(manifest, service, &call.signature)
+                }
                 None if answered.call.takes_permanent_lock => Self::Lock,
                 // Any other change to a message only extends its lease.
                 None if answered.is_durable && answered.kind != ReplyKind::Messages => Self::Write,
@@ -181,7 +183,7 @@ impl CallKind {
         }
     }
 
-    fn of_request(service: &Dependency, signature: &Signature) -> Self {
+    fn of_request(manifest: &Manifest, service: &Dependency, signature: &Signature) -> Self {
         let Signature::Request { method, path } = signature else {
             return Self::Request;
         };
@@ -189,9 +191,13 @@ impl CallKind {
             ["*", method].contains(&route.method.as_str())
                 && match_path(&route.path, path).is_some()
         });
+        // A setting can leave the name empty, which turns deduplication off.
+        let key_header = route
+            .and_then(|route| route.key_header.as_ref())
+            .map(|header| header.render(&|placeholder| manifest.default_of(placeholder)));
         if route.is_some_and(|route| !route.is_write(method) && !route.store) {
             Self::Read
-        } else if route.is_some_and(|route| route.key_header.is_some())
+        } else if key_header.is_some_and(|name| name.as_deref() != Ok(""))
             || matches!(method.as_str(), "PUT" | "DELETE")
         {
             Self::IdempotentRequest
