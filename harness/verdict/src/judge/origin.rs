@@ -42,7 +42,6 @@ impl Origin {
     pub(super) fn of(value: &Value, attempts: usize) -> Self {
         match value {
             Value::Null | Value::Bool(false) | Value::Array(_) | Value::Object(_) => Self::Nothing,
-            Value::Bool(true) => Self::Label,
             Value::Number(number) => match number.as_u64() {
                 Some(0) => Self::Nothing,
                 Some(count) if count <= attempts as u64 => Self::Retry,
@@ -59,7 +58,7 @@ impl Origin {
             Value::String(text) if mask_timestamps(text) == "(time)" => Self::Retry,
             Value::String(text) if ERROR.is_match(text) => Self::Error,
             Value::String(text) if ID.is_match(text) => Self::Identity,
-            Value::String(_) => Self::Label,
+            Value::Bool(true) | Value::String(_) => Self::Label,
         }
     }
 

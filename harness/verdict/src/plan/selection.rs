@@ -45,7 +45,7 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
             test.fault.is_system_wide()
                 || !is_repeated_job(test, plan)
                     && !is_late_in_loop(test)
-                    && !(request.each_site && is_amid_loop(test, plan.flow_of(test)))
+                    && (!request.each_site || !is_amid_loop(test, plan.flow_of(test)))
                     && selection.admit(test, plan.flow_of(test))
                     && !is_in_middleware(test, &all, plan)
         })

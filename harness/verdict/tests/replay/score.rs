@@ -202,7 +202,7 @@ fn score_of_the_applications() {
     applications.add_row(cells("all", totals));
     let [errors, worth_fixing, _, _, defects, hidden, missed, ..] = totals;
     let text = format!(
-        "{} % of the errors are worth fixing. {worth_fixing} errors report {} defects.\n\n{applications}\n\n{details}",
+        "{} % of the errors are model-labelled as worth fixing. {worth_fixing} errors report {} defects.\n\n{applications}\n\n{details}",
         100 * worth_fixing / errors,
         defects - hidden - missed,
     );

@@ -75,7 +75,7 @@ fn fault_help() -> String {
     };
     format!(
         "Faults to inject, separated by commas\n\n`default` is {}. `all` adds {}. The name of a \
-         guarantee selects its default faults: {}.",
+         guarantee selects its default faults, unless a fault has that name: {}.",
         names(true),
         names(false),
         Guarantee::ALL.map(Guarantee::name).join(", ")
