@@ -60,22 +60,51 @@ mod queue_server {
     use std::ffi::OsStr;
     use std::io::{self, Write as _};
 
-    use clap::{Args as _, FromArgMatches as _};
     use rehearsal_run::Interrupt;
     use rehearsal_sqs::provider::QUEUE_SERVER_VARIABLE;
+    use rehearsal_sqs_server::QueueOptions;
     use tokio::signal::unix::{SignalKind, signal};
 
-    use crate::serve_queue::{self, ServeQueue};
+    use crate::serve_queue;
 
     pub(super) fn is_requested() -> bool {
         env::var_os(QUEUE_SERVER_VARIABLE).is_some()
     }
 
+    /// Reads the options that the harness passes to its own server. They are a part of those of
+    /// `rehearse serve queue`, whose parser a library's user should not have to compile.
+    fn parse(mut arguments: &[&OsStr]) -> Result<QueueOptions, Box<dyn Error>> {
+        let (mut port, mut in_container, mut data) = (serve_queue::DEFAULT_PORT, false, None);
+        loop {
+            arguments = match arguments {
+                [] => break,
+                [name, rest @ ..] if *name == "--in-container" => {
+                    in_container = true;
+                    rest
+                }
+                [name, value, rest @ ..] if *name == "--port" => {
+                    port = value.to_string_lossy().parse()?;
+                    rest
+                }
+                [name, value, rest @ ..] if *name == "--data" => {
+                    data = Some(value.into());
+                    rest
+                }
+                [other, ..] => {
+                    return Err(format!("unexpected argument `{}`", other.display()).into());
+                }
+            };
+        }
+        Ok(QueueOptions {
+            data,
+            ..serve_queue::options(port, in_container)
+        })
+    }
+
     /// Runs the queue server until a signal arrives. The first of the `arguments` is the subcommand
     /// name, `queue`.
     pub(super) fn serve(arguments: &[&OsStr]) -> Result<(), Box<dyn Error>> {
-        let command = ServeQueue::augment_args(clap::Command::new("queue"));
-        let options = ServeQueue::from_arg_matches(&command.try_get_matches_from(arguments)?)?;
+        let options = parse(arguments.get(1..).unwrap_or_default())?;
         let interrupt = Interrupt::new();
         interrupt.listen()?;
         tokio::runtime::Runtime::new()?.block_on(async {

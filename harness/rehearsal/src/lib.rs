@@ -21,9 +21,11 @@
 //!
 //! | Feature | Needed for |
 //! |---|---|
-//! | `postgres`, `redis`, `sqs`, `amqp`, `kafka`, `smtp` | A dependency with that `protocol`. HTTP is always available. |
+//! | `postgres`, `mysql`, `redis`, `sqs`, `s3`, `amqp`, `kafka`, `smtp` | A dependency with that `protocol`. HTTP is always available. |
 //! | `containers` | The container driver and `provide: container`. |
 //! | `custom-steps` | `Harness::run_features_with`. |
+//! | `explore` | `Harness::explore`, and the steps that run an exploration. |
+//! | `sqlite` | An exploration of a system that changes SQLite files. |
 //! | `logging` | The harness's own log, which `REHEARSE_LOG` turns on. |
 //!
 //! If a manifest uses a protocol whose feature is off, the run fails before anything starts, and
@@ -49,6 +51,7 @@ pub mod test_target;
 pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Verdict};
 
 /// The options and the results of [`Harness::explore`].
+#[cfg(feature = "explore")]
 pub mod explore {
     pub use rehearsal_core::state::StoreKind;
     pub use rehearsal_manifest::presets::Shape;

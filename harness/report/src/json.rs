@@ -8,10 +8,13 @@ use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RunId;
 use rehearsal_run::{Exit, Origin};
+#[cfg(feature = "explore")]
 use rehearsal_verdict::{GuaranteeReport, JobReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
+#[cfg(not(feature = "explore"))]
+use crate::model::absent::{GuaranteeReport, JobReport};
 use crate::model::finding::{Fact, FindingReport};
 use crate::{Evidence, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 

@@ -14,26 +14,32 @@
 mod ci;
 mod destination;
 pub mod diagnostic;
+#[cfg(feature = "explore")]
 mod exploration;
 mod file;
+#[cfg(feature = "explore")]
 mod finding;
 mod github;
 mod html;
 mod json;
 mod junit;
 mod markdown;
+#[cfg(feature = "explore")]
 mod mermaid;
 mod messages;
 mod model;
+#[cfg(feature = "explore")]
 mod recorded;
 mod request;
 mod rerun;
 mod rerun_command;
 mod retention;
+#[cfg(feature = "explore")]
 mod rollout;
 mod sarif;
 mod set;
 pub mod terminal;
+#[cfg(feature = "explore")]
 mod tested;
 mod write_errors;
 
@@ -44,6 +50,7 @@ use rehearsal_run::{Exit, explain_hints};
 
 pub use ci::Ci;
 pub use destination::{Destination, Stream};
+#[cfg(feature = "explore")]
 pub use exploration::{Explored, Section, TestCommand};
 pub use file::ReportError;
 pub use github::Annotations;
@@ -55,18 +62,23 @@ pub use messages::Messages;
 pub use model::event::{Listener, RunEvent, RunResult};
 pub use model::finding::{Fact, FindingReport};
 pub use model::info::{Cell, RunInfo, ScenarioId, ScenarioInfo};
+#[cfg(feature = "explore")]
+pub(crate) use model::outcome::from_seconds;
+pub(crate) use model::outcome::seconds;
 pub use model::outcome::{Evidence, FinalTotal, Row, ScenarioOutcome, StepRecord, Warning};
-pub(crate) use model::outcome::{from_seconds, seconds};
+#[cfg(feature = "explore")]
 pub use recorded::{LoadRunError, RecordedResults};
 pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
 pub use rerun_command::RerunCommand;
 pub use rerun_command::test_name;
 pub use retention::{DEFAULT_KEPT_RUNS, Pruner, update_latest};
+#[cfg(feature = "explore")]
 pub use rollout::RolledOut;
 pub use set::{ReportOptions, add, standard_reports};
 #[cfg(feature = "terminal")]
 pub use terminal::{Terminal, TerminalOptions};
+#[cfg(feature = "explore")]
 pub use tested::{Tested, is_derived};
 pub use write_errors::describe_errors;
 

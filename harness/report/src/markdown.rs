@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rehearsal_core::escape::{html, markdown_block, markdown_line};
 use rehearsal_run::Exit;
+#[cfg(feature = "explore")]
 use rehearsal_verdict::GuaranteeReport;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts, scenario_hints};
@@ -90,6 +91,7 @@ impl Markdown {
             let _ = writeln!(page, "And {} more.\n", failed.len() - MAX_LISTED);
         }
         warnings(&mut page, result);
+        #[cfg(feature = "explore")]
         guarantees(&mut page, &result.guarantees);
         if !result.findings.is_empty() || !result.guarantees.is_empty() {
             page.push_str("### Coverage\n\n");
@@ -156,6 +158,7 @@ impl Markdown {
     }
 }
 
+#[cfg_attr(not(feature = "explore"), expect(unused_variables))]
 fn write_finding(page: &mut String, finding: &FindingReport, with_diagrams: bool) {
     let _ = writeln!(page, "### {}\n", with_code(&capitalize(&finding.heading())));
     let has_passed = finding.verdict == Exit::Passed;
@@ -168,6 +171,7 @@ fn write_finding(page: &mut String, finding: &FindingReport, with_diagrams: bool
         return;
     }
     let _ = writeln!(page, "{body}\n");
+    #[cfg(feature = "explore")]
     for (caption, state, diagram) in [
         ("With the fault", " open", &finding.with_fault),
         ("Without faults", "", &finding.without_fault),
@@ -197,6 +201,7 @@ fn with_code(text: &str) -> String {
     parts.collect::<Vec<_>>().concat()
 }
 
+#[cfg(feature = "explore")]
 fn guarantees(page: &mut String, guarantees: &[GuaranteeReport]) {
     if guarantees.is_empty() {
         return;

@@ -61,11 +61,14 @@ fn log(result: &RunResult) -> Value {
 }
 
 fn finding(finding: &FindingReport, (file, line): (&str, u32)) -> Value {
+    #[cfg(feature = "explore")]
     let related = finding
         .locations
         .iter()
         .skip(1)
         .map(|related| location(&related.file, json!(related.line)));
+    #[cfg(not(feature = "explore"))]
+    let related = std::iter::empty::<Value>();
     let fingerprint = [finding.jobs.as_slice(), &finding.state].concat().join(" ");
     json!({
         "ruleId": finding.shape.as_deref().unwrap_or("finding"),

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use clap::Parser;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use rehearsal::internal::serve_queue;
 use serde_json::json;
@@ -14,21 +13,15 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command as Program};
 use tokio::task::JoinSet;
 
-#[derive(Debug, Parser)]
-struct Command {
-    #[command(flatten)]
-    serve: serve_queue::ServeQueue,
-}
-
 #[tokio::test]
 async fn prints_address_and_serves_until_stopped() {
     let directory = tempfile::tempdir().unwrap();
-    let data = directory.path().to_str().unwrap();
-    let command = Command::parse_from(["rehearse", "--port", "0", "--data", data]);
+    let mut options = serve_queue::options(0, false);
+    options.data = Some(directory.path().to_owned());
     let (line_tx, line_rx) = tokio::sync::oneshot::channel();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let running = tokio::spawn(serve_queue::run(
-        command.serve,
+        options,
         |line| line_tx.send(line.to_owned()).unwrap(),
         async {
             let _ = stopped.await;

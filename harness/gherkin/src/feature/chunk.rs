@@ -3,7 +3,7 @@
 //! The Gherkin parser takes quadratic time in the number of lines. Parsing a bounded number of
 //! scenarios at a time keeps the total linear.
 
-use cucumber::gherkin::{Feature, GherkinEnv, ParseError, Scenario, Span};
+use gherkin::{Feature, GherkinEnv, ParseError, Scenario, Span};
 
 /// Files smaller than this many bytes are parsed in one pass.
 const MIN_CHUNKED_SIZE: usize = 32 * 1024;

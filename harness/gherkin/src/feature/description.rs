@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use cucumber::gherkin::{Background, Feature, Scenario, Span};
+use gherkin::{Background, Feature, Scenario, Span};
 
 use super::heading::STEP_KEYWORDS;
 use super::problem::ProblemKind;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cucumber::gherkin::{self, EnvError, GherkinEnv};
+use gherkin::{EnvError, GherkinEnv};
 
 use super::problem::{Problem, ProblemKind};
 use super::{chunk, description, heading};

@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use cucumber::gherkin::{self, StepType};
+use gherkin::StepType;
 
 use self::problem::Problem;
 use crate::StepKind;

@@ -10,8 +10,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 
-use cucumber::gherkin::tagexpr::TagOperation;
-use cucumber::tag::Ext as _;
+use gherkin::tagexpr::TagOperation;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -84,7 +83,16 @@ pub struct TagExpression(TagOperation);
 impl TagExpression {
     /// Returns whether a scenario with these tags is selected. The tags have no `@`.
     pub fn matches(&self, tags: &[String]) -> bool {
-        self.0.eval(tags)
+        evaluate(&self.0, tags)
+    }
+}
+
+fn evaluate(operation: &TagOperation, tags: &[String]) -> bool {
+    match operation {
+        TagOperation::And(left, right) => evaluate(left, tags) && evaluate(right, tags),
+        TagOperation::Or(left, right) => evaluate(left, tags) || evaluate(right, tags),
+        TagOperation::Not(inner) => !evaluate(inner, tags),
+        TagOperation::Tag(tag) => tags.contains(tag),
     }
 }
 

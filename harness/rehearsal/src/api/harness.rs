@@ -24,12 +24,15 @@ use rehearsal_report::terminal::color::Painter;
 use rehearsal_report::terminal::results::format_scenario;
 use rehearsal_run::Interrupt;
 
+#[cfg(feature = "explore")]
 use super::explore::{Exploration, ExploreOptions};
 use super::handle::{Rehearsal, serve};
 use super::outcome::{Outcome, Verdict};
 use crate::steps::{ScenarioWorld, Step};
 use crate::suite::{Machine, Suite};
-use crate::test_target::{self, ExploreTest, Target};
+#[cfg(feature = "explore")]
+use crate::test_target::ExploreTest;
+use crate::test_target::{self, Target};
 
 /// A plain Rust test runs as a scenario with a single step. This is the text of that step.
 const TEST_STEP: &str = "the test runs";
@@ -43,6 +46,7 @@ pub struct Harness {
     manifest: PathBuf,
     target: Target,
     programs: Vec<PathBuf>,
+    #[cfg(feature = "explore")]
     exploration: Option<ExploreOptions>,
 }
 
@@ -53,6 +57,7 @@ impl Harness {
             manifest: manifest.into(),
             target: Target::new(target_name(), ""),
             programs: Vec::new(),
+            #[cfg(feature = "explore")]
             exploration: None,
         }
     }
@@ -92,6 +97,7 @@ impl Harness {
     ///         .run_features("features")
     /// }
     /// ```
+    #[cfg(feature = "explore")]
     pub fn with_exploration(mut self, options: ExploreOptions) -> Self {
         self.exploration = Some(options);
         self
@@ -237,6 +243,7 @@ impl Harness {
     ///
     /// Panics unless the verdict is [`Verdict::Passed`]. The message has the failures.
     #[track_caller]
+    #[cfg(feature = "explore")]
     pub fn explore(&self, options: &ExploreOptions) -> Exploration {
         self.explore_expecting(Verdict::Passed, options)
     }
@@ -248,6 +255,7 @@ impl Harness {
     ///
     /// Panics if the verdict is different.
     #[track_caller]
+    #[cfg(feature = "explore")]
     pub fn explore_expecting(&self, verdict: Verdict, options: &ExploreOptions) -> Exploration {
         let command = rerun_command(&test_name());
         let exploration =
@@ -261,6 +269,7 @@ impl Harness {
         exploration
     }
 
+    #[cfg(feature = "explore")]
     fn run_exploration(
         &self,
         options: &ExploreOptions,
@@ -334,6 +343,7 @@ impl Harness {
     }
 
     fn run_target(&self, features: PathBuf, custom_steps: fn() -> Vec<Step>) -> ExitCode {
+        #[cfg(feature = "explore")]
         let exploration = self.exploration.clone().map(|options| {
             let harness = self.clone();
             let target = &self.target.name;
@@ -348,6 +358,7 @@ impl Harness {
         });
         let target = Target {
             features,
+            #[cfg(feature = "explore")]
             exploration,
             ..self.target.clone()
         };

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "custom-steps")]
 mod custom_steps;
+#[cfg(feature = "explore")]
 mod explore;
 mod fault;
 mod handle;
@@ -9,6 +10,7 @@ mod harness;
 mod history;
 mod outcome;
 
+#[cfg(feature = "explore")]
 pub use explore::{Exploration, ExploreOptions};
 pub use fault::{Fault, Outage};
 pub use handle::Rehearsal;

@@ -11,8 +11,7 @@ use rehearsal_core::ids::RoleName;
 use rehearsal_engine::rehearsal::Environment;
 use rehearsal_explore::{Exploration, ExploreError};
 use rehearsal_gherkin::{
-    Arguments, Context, RunOptions, ScenarioIssue, StepDefinition, StepError, StepIssue, Table,
-    new_run_id,
+    Context, Parameters, RunOptions, StepDefinition, StepError, StepIssue, Table, new_run_id,
 };
 use rehearsal_manifest::{Manifest, sample};
 use rehearsal_run::{Exit, Interrupt};
@@ -21,18 +20,11 @@ use rehearsal_verdict::{
 };
 use tokio::task::JoinHandle;
 
+use super::checks::exploration::{CHECKS, INJECTS};
 use super::{ScenarioWorld, Step, StepResult};
 
-/// The steps that run an exploration: of one process, and of all.
-pub(super) const INJECTS: [&str; 2] = [
-    "the fault {fault} is injected at each call of the {process}",
-    "the fault {fault} is injected at each call",
-];
-/// The steps that check its results.
-const CHECKS: [&str; 2] = ["{string} is never {damage}", "every test survives"];
-
 /// The values of `{damage}`.
-pub(super) const DAMAGE: [(&str, Mark); 4] = [
+const DAMAGE: [(&str, Mark); 4] = [
     ("lost", Mark::Lost),
     ("duplicated", Mark::Duplicated),
     ("stuck", Mark::Stuck),
@@ -41,6 +33,13 @@ pub(super) const DAMAGE: [(&str, Mark); 4] = [
 
 /// The default of `--pairs`.
 const MAX_PAIRS: usize = 400;
+
+/// Adds the values of `{fault}` and `{damage}`.
+pub(super) fn with_names(names: Parameters) -> Parameters {
+    names
+        .with("fault", FaultKind::ALL)
+        .with("damage", DAMAGE.map(|(name, _)| name))
+}
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     let table = "An optional table can set `messages` (a number), `times` (`every`), `then` (a \
@@ -98,44 +97,6 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
                 check_findings(world.explorer(), |damage| damage.kind.is_failure())
             }),
     ]
-}
-
-/// Checks that each exploration is followed by an assertion on it, and the other way round.
-///
-/// Also rejects all other steps in a scenario that has an exploration.
-pub(super) fn check(steps: &[(&str, &Arguments)]) -> Vec<ScenarioIssue> {
-    let is = |index: Option<usize>, expressions: [&str; 2]| {
-        index
-            .and_then(|index| steps.get(index))
-            .is_some_and(|(expression, _)| expressions.contains(expression))
-    };
-    let issues = (0..steps.len()).filter_map(|index| {
-        let own = Some(index);
-        let previous = index.checked_sub(1);
-        if is(own, INJECTS) && !is(Some(index + 1), CHECKS) {
-            let message = "no step checks the results of these tests";
-            return Some(ScenarioIssue::at_step(
-                index,
-                message,
-                format!("add `Then {}`", CHECKS[1]),
-            ));
-        }
-        (is(own, CHECKS) && !is(previous, INJECTS) && !is(previous, CHECKS)).then(|| {
-            let help = "put `When the fault kill is injected at each call` directly above it";
-            ScenarioIssue::at_step(index, "this step has no tests to check", help)
-        })
-    });
-    let mut issues: Vec<_> = issues.collect();
-    // The tests have their own deployments, on which no other built-in step has any effect.
-    if (0..steps.len()).any(|index| is(Some(index), INJECTS)) {
-        let others = (0..steps.len())
-            .filter(|index| !is(Some(*index), INJECTS) && !is(Some(*index), CHECKS));
-        issues.extend(others.map(|index| {
-            let message = "this step has no effect on the tests of an exploration";
-            ScenarioIssue::at_step(index, message, "move it to another scenario")
-        }));
-    }
-    issues
 }
 
 /// Runs the explorations of one scenario, and keeps the results of the last.

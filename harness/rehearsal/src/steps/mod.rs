@@ -15,6 +15,7 @@ mod enqueue;
 mod equivalents;
 mod excuse;
 mod expiry;
+#[cfg_attr(not(feature = "explore"), path = "no_exploration.rs")]
 mod exploration;
 mod fault;
 mod findings;
@@ -46,6 +47,7 @@ mod world;
 
 use std::sync::Arc;
 
+#[cfg(feature = "explore")]
 pub use exploration::finding_as_scenario;
 pub(crate) use fault::{point, validate};
 pub(crate) use message::{declare, submit_in_order};
@@ -99,7 +101,7 @@ pub(crate) fn step_library(
             let manifest = Arc::clone(manifest);
             move |_, steps| call_pattern::check_patterns(&manifest, steps)
         })
-        .with_check(|_, steps| exploration::check(steps))
+        .with_check(|_, steps| checks::exploration::check(steps))
         .with_check(|_, steps| {
             checks::release::check(steps.iter().map(|(expression, _)| *expression))
         })

@@ -12,13 +12,11 @@ use rehearsal_gherkin::{
     Argument, Inputs, MESSAGES, ParameterType, Parameters, Value, parse_messages,
 };
 use rehearsal_manifest::{Manifest, Observation, Pattern, StageTrigger, built_in_totals};
-use rehearsal_verdict::FaultKind;
 
 use super::count::Count;
-use super::exploration::DAMAGE;
-use super::phrase;
 use super::queue::Place;
 use super::request::write_stages;
+use super::{exploration, phrase};
 
 const TIMES: &str = r"(?:if reached|(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?)";
 /// The forms of `{extent}` that `{times}` lacks.
@@ -58,7 +56,7 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
     let other_stages = other_stages.filter(|stage| !manifest.terminal.contains_key(stage));
     keywords(manifest)
         .into_iter()
-        .fold(names, with_keywords)
+        .fold(exploration::with_names(names), with_keywords)
         .with_types(parameter_types())
         .with_types(phrase_types(manifest))
         .with_quoted_values("stage")
@@ -70,8 +68,6 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
             "outcome",
             manifest.terminal.keys().cloned().chain(other_stages),
         )
-        .with("fault", FaultKind::ALL)
-        .with("damage", DAMAGE.map(|(name, _)| name))
         .with("dependency", manifest.dependencies.keys())
         .with("stage", manifest.stages.keys())
         .with("setting", manifest.settings.keys())

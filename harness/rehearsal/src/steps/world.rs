@@ -200,6 +200,7 @@ impl ScenarioWorld {
         self.has_missed_deadline = true;
     }
 
+    #[cfg(feature = "explore")]
     pub(super) fn explorer(&mut self) -> &mut Explorer {
         &mut self.explorer
     }

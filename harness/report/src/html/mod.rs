@@ -9,10 +9,13 @@ use std::sync::Arc;
 use base64::Engine as _;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_run::Exit;
+#[cfg(feature = "explore")]
 use rehearsal_verdict::{GuaranteeReport, JobReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts};
+#[cfg(not(feature = "explore"))]
+use crate::model::absent::{GuaranteeReport, JobReport};
 use crate::model::finding::{Fact, FindingReport};
 use crate::{Evidence, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_run::Exit;
+#[cfg(feature = "explore")]
 use rehearsal_verdict::{GuaranteeReport, JobReport};
 
 use super::info::{RunInfo, ScenarioId, ScenarioInfo};
 use super::outcome::{Evidence, ScenarioOutcome};
+#[cfg(not(feature = "explore"))]
+use crate::model::absent::{GuaranteeReport, JobReport};
 use crate::model::finding::{Fact, FindingReport};
 
 /// An event in a run.
@@ -169,10 +172,11 @@ impl RunResult {
             self.example(finding).map_or("", |scenario| &scenario.path),
             1,
         );
-        finding
-            .locations
-            .first()
-            .map_or(manifest, |location| (&location.file, location.line))
+        #[cfg(feature = "explore")]
+        if let Some(location) = finding.locations.first() {
+            return (&location.file, location.line);
+        }
+        manifest
     }
 
     /// Counts the scenarios that ran and have this verdict.

@@ -3,9 +3,11 @@
 use std::fmt::Write as _;
 
 use rehearsal_run::Exit;
+#[cfg(feature = "explore")]
 use rehearsal_verdict::{Diagram, DiagramEvent, Location, Severity};
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "explore")]
 use super::outcome::sanitize;
 
 /// A statement with a short label, such as `compared` or `fix`.
@@ -39,6 +41,7 @@ pub(crate) fn align<'a>(facts: impl IntoIterator<Item = &'a Fact>) -> String {
 pub struct FindingReport {
     /// What happens, and under which fault.
     pub title: String,
+    #[cfg(feature = "explore")]
     pub severity: Severity,
     /// `Passed` for a warning that is not denied, and for a finding that `--check` accepts.
     pub verdict: Exit,
@@ -57,20 +60,26 @@ pub struct FindingReport {
     /// The cause, the damage and the advice.
     pub details: Vec<Fact>,
     /// The lines in the repository between which the fault falls, if they are known.
+    #[cfg(feature = "explore")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locations: Vec<Location>,
     /// The indexes of the tests that show the finding. The first is the example.
     pub tests: Vec<usize>,
     /// The command that runs the example again.
     pub rerun: String,
+    #[cfg(feature = "explore")]
     pub with_fault: Diagram,
+    #[cfg(feature = "explore")]
     pub without_fault: Diagram,
 }
 
 impl FindingReport {
     /// Returns the title, preceded by the status if there is one, and by whether it is a warning.
     pub fn heading(&self) -> String {
+        #[cfg(feature = "explore")]
         let severity = (self.severity == Severity::Warning).then_some("warning");
+        #[cfg(not(feature = "explore"))]
+        let severity = None;
         let labels = self.status.as_deref().into_iter().chain(severity);
         let parts: Vec<&str> = labels.chain([self.title.as_str()]).collect();
         parts.join(": ")
@@ -86,6 +95,7 @@ impl FindingReport {
     }
 
     /// Masks secrets and escapes control characters.
+    #[cfg(feature = "explore")]
     pub(crate) fn sanitize(&mut self) {
         let Self {
             title,

@@ -161,6 +161,7 @@ pub(super) fn delete(shared: &Shared, request: &QueueRequest) -> Result<Empty, A
 /// Returns freed memory to the OS. Otherwise, the allocator would keep that memory while the server
 /// is idle.
 fn release_memory() {
+    #[cfg(feature = "mimalloc")]
     mimalloc::collect(true);
 }
 

@@ -1,12 +1,19 @@
 //! Reads an SQLite file as tables. Its bytes differ even if its rows are the same.
 
-use std::fs::{self, File};
+#[cfg(feature = "sqlite")]
+use std::fs;
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use rehearsal_core::state::{Record, Store, StoreKind, digest};
+use rehearsal_core::state::Store;
+#[cfg(feature = "sqlite")]
+use rehearsal_core::state::{Record, StoreKind, digest};
+#[cfg(feature = "sqlite")]
 use serde_json::Value;
+#[cfg(feature = "sqlite")]
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteRow};
+#[cfg(feature = "sqlite")]
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _, TypeInfo as _, ValueRef as _,
 };
@@ -17,8 +24,10 @@ const COMPANIONS: [&str; 3] = ["-journal", "-wal", "-shm"];
 /// Likewise for the files that hold data, including the database itself.
 const PARTS: [&str; 3] = ["", "-journal", "-wal"];
 /// The result codes `SQLITE_CORRUPT` and `SQLITE_NOTADB`.
+#[cfg(feature = "sqlite")]
 const DAMAGE_CODES: [&str; 2] = ["11", "26"];
 /// A copy is torn only if a commit ends while it is made.
+#[cfg(feature = "sqlite")]
 const MAX_COPIES: usize = 10;
 
 pub(super) fn is_database(path: &Path) -> bool {
@@ -56,6 +65,7 @@ fn part(database: &Path, end: &str) -> PathBuf {
 }
 
 /// Returns a store for each table, and one for the schema. Their names start with `address`.
+#[cfg(feature = "sqlite")]
 pub(super) async fn read(path: &Path, address: &str) -> io::Result<Vec<Store>> {
     // Opening the file itself would roll back a journal, which is the application's recovery to make.
     let directory = tempfile::tempdir()?;
@@ -83,6 +93,18 @@ pub(super) async fn read(path: &Path, address: &str) -> io::Result<Vec<Store>> {
     }
 }
 
+#[cfg(not(feature = "sqlite"))]
+#[expect(
+    clippy::unused_async,
+    reason = "it has the signature of the real function"
+)]
+pub(super) async fn read(_path: &Path, _address: &str) -> io::Result<Vec<Store>> {
+    Err(io::Error::other(
+        "this build cannot compare SQLite files; add \"sqlite\" to the `features` of `rehearsal` in Cargo.toml",
+    ))
+}
+
+#[cfg(feature = "sqlite")]
 fn copy_between_commits(from: &Path, to: &Path) -> io::Result<()> {
     let read_all = || PARTS.map(|end| fs::read(part(from, end)).ok());
     let mut contents = read_all();
@@ -99,6 +121,7 @@ fn copy_between_commits(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
+#[cfg(feature = "sqlite")]
 async fn read_tables(connection: &mut SqliteConnection, address: &str) -> sqlx::Result<Vec<Store>> {
     // A virtual table has no root page. Its rows are in ordinary tables, and its module may be missing here.
     let query = r"select type, name, coalesce(sql, ''), type = 'table' and rootpage > 0
@@ -138,11 +161,13 @@ async fn read_tables(connection: &mut SqliteConnection, address: &str) -> sqlx::
     Ok(stores)
 }
 
+#[cfg(feature = "sqlite")]
 fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Each value has its own type, whatever its column declares.
+#[cfg(feature = "sqlite")]
 fn value(row: &SqliteRow, index: usize) -> sqlx::Result<Value> {
     let raw = row.try_get_raw(index)?;
     if raw.is_null() {
@@ -159,6 +184,7 @@ fn value(row: &SqliteRow, index: usize) -> sqlx::Result<Value> {
 }
 
 #[cfg(test)]
+#[cfg(feature = "sqlite")]
 mod tests {
     use serde_json::json;
     use sqlx::Executor as _;

@@ -1,6 +1,7 @@
 //! Checks that validate a whole scenario before the system starts.
 
 pub(super) mod declared;
+pub(super) mod exploration;
 pub(super) mod instances;
 pub(super) mod order;
 pub(super) mod release;

@@ -2,7 +2,8 @@
 
 use rehearsal_gherkin::{Arguments, ScenarioIssue, Value};
 
-use crate::steps::{DECLARE_MESSAGES, exploration};
+use super::exploration;
+use crate::steps::DECLARE_MESSAGES;
 
 /// Checks a scenario. `submissions` lists the expressions of the steps that submit messages.
 pub(in crate::steps) fn check(
