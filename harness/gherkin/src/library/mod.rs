@@ -178,11 +178,10 @@ impl<W> CompiledLibrary<W> {
         search::search(self, kind, text, message, is_valid)
     }
 
-    /// Returns the definitions that have most in common with `text`, best first. Unlike the results of
-    /// [`Self::search`], they may mean something else.
-    pub fn related(&self, kind: StepKind, text: &str) -> Vec<&Step<W>> {
-        let found = search::related(self, kind, text).into_iter();
-        found.map(|step| &self.steps[step]).collect()
+    /// Returns examples of the definitions that have most in common with `text`, best first. They use
+    /// the names of this library. Unlike the results of [`Self::search`], they may mean something else.
+    pub fn related(&self, kind: StepKind, text: &str) -> Vec<String> {
+        search::related(self, kind, text)
     }
 
     /// Returns whether `step` is valid by itself, whatever the rest of its scenario does.

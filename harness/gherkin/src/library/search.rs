@@ -12,6 +12,7 @@ use rehearsal_core::ids::MessageName;
 
 use super::CompiledLibrary;
 use super::definition::Step;
+use super::lookup::Lookup;
 use super::parameter::{Parameter, parse_messages};
 use super::words::{Word, is_stop_word, stems, words_of_expression};
 use crate::StepKind;
@@ -508,16 +509,42 @@ fn rate<'l, W>(
 }
 
 /// See [`CompiledLibrary::related`].
-pub(super) fn related<W>(library: &CompiledLibrary<W>, kind: StepKind, text: &str) -> Vec<usize> {
+pub(super) fn related<W>(library: &CompiledLibrary<W>, kind: StepKind, text: &str) -> Vec<String> {
     let (_, rated) = rate(library, Some(kind), text, None);
     let best = rated.first().map_or(0.0, |(score, ..)| *score);
     let mut seen = HashSet::new();
     rated
-        .into_iter()
+        .iter()
         .take_while(|(score, ..)| *score >= MIN_SCORE.max(best * MIN_SHARE_IN_LIST))
-        .map(|(_, step, ..)| step)
-        .filter(|step| seen.insert(*step))
+        .filter(|(_, step, ..)| seen.insert(*step))
+        .take(MAX_RESULTS)
+        .map(|(_, step, ..)| example(library, *step, &rated))
         .collect()
+}
+
+/// Returns an example of the step with this `index`. If its own example has names that the manifest
+/// lacks, the best of the `rated` sentences replaces the first line.
+fn example<W>(library: &CompiledLibrary<W>, index: usize, rated: &[Rated<'_>]) -> String {
+    let step = &library.steps[index];
+    let is_known = |text: &str| {
+        let found = library.find_exact(text, |other| other.allows(step.kind));
+        matches!(found, Some(Lookup::Match { step, .. }) if step == index)
+    };
+    let first_line = step.example.lines().next().unwrap_or_default();
+    // A custom step has no example.
+    let found = first_line.split_once(' ').and_then(|(keyword, own)| {
+        let sentences = rated.iter().filter(|(_, step, ..)| *step == index);
+        let sentences =
+            sentences.map(|(.., expression, sentence)| inflect(expression, &sentence.text));
+        let text = std::iter::once(own.to_owned())
+            .chain(sentences)
+            .find(|text| is_known(text))?;
+        Some(format!(
+            "{keyword} {text}{}",
+            &step.example[first_line.len()..]
+        ))
+    });
+    found.unwrap_or_else(|| format!("{} {}", step.kind, step.expression))
 }
 
 /// See [`CompiledLibrary::search`].

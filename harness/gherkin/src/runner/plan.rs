@@ -288,13 +288,8 @@ fn with_suggestions<W>(
         .map(|suggestion| format!("{} {}", written.keyword, suggestion.text))
         .collect();
     if nearest.is_empty() {
-        let steps = library.related(written.kind, &written.text).into_iter();
-        // A custom step has no example.
-        let example = |step: &Step<W>| match step.example.as_str() {
-            "" => format!("{} {}", step.kind, step.expression),
-            example => example.to_owned(),
-        };
-        *related = steps.take(MAX_SUGGESTIONS).map(example).collect();
+        *related = library.related(written.kind, &written.text);
+        related.truncate(MAX_SUGGESTIONS);
     }
     problem
 }

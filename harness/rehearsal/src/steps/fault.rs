@@ -401,7 +401,7 @@ fn consumer(manifest: &Manifest) -> Result<RoleName, StepError> {
     else {
         return Err(
             StepError::invalid("no process of the manifest consumes a queue")
-                .with_help("add `consumes` to the worker"),
+                .with_help("add `consumes` to the process that runs the jobs"),
         );
     };
     check_has_stages(manifest, role)?;

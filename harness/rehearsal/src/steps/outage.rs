@@ -427,11 +427,11 @@ pub(super) fn outage(
     if lacks_trigger_stage && errors.is_empty() {
         let error =
             StepError::invalid("`triggering process` requires a `from` row that names a stage");
-        errors.push(
-            error
-                .with_help("add a row such as `| from | processing of M1 |`")
-                .into(),
-        );
+        let help = match manifest.stages.keys().next() {
+            Some(stage) => format!("add a row such as `| from | {stage} of M1 |`"),
+            None => "define a stage in the manifest, and name it in a `from` row".to_owned(),
+        };
+        errors.push(error.with_help(help).into());
     }
     if !errors.is_empty() {
         return Err(errors);

@@ -261,7 +261,7 @@ fn parameter_types() -> [ParameterType; 7] {
             kind: "call",
             display_name: "call",
             pattern: CALL.to_owned(),
-            expected: "`ReceiveMessage`, `SendMessage of jobs`, `\"POST /charges\"` or `\"update parcels\"`",
+            expected: "`ReceiveMessage`, `SendMessage of QUEUE`, `\"POST /charges\"` or `\"update parcels\"`",
             parse: |text| {
                 let unquoted = || Value::Text(text.trim_matches(['"', '\'']).to_owned());
                 CALL_REGEX.is_match(text).then(unquoted)

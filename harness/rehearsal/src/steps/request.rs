@@ -477,7 +477,11 @@ fn check_is_service(manifest: &Manifest, name: &DependencyName) -> StepResult {
         return Ok(());
     }
     let error = StepError::invalid(format!("`{name}` is not a service"));
-    Err(error.with_help("count the calls of a process: `the worker made 2 calls of SendMessage`"))
+    let process = manifest.processes.keys().next();
+    let process = process.map_or("PROCESS", |process| process.as_str());
+    Err(error.with_help(format!(
+        "count the calls of a process: `the {process} made 2 calls of \"CALL\"`"
+    )))
 }
 
 async fn check_count(

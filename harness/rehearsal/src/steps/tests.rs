@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rehearsal_gherkin::{CompiledLibrary, FeatureText, Plan};
+use rehearsal_gherkin::{CompiledLibrary, FeatureText, Plan, StepKind};
 use rehearsal_manifest::Manifest;
 
 use super::ScenarioWorld;
@@ -19,6 +19,34 @@ fn library() -> CompiledLibrary<ScenarioWorld> {
 fn each_example_matches_only_its_own_step() {
     if let Err(errors) = library().check_examples() {
         panic!("{errors}");
+    }
+}
+
+#[test]
+fn related_steps_use_the_names_of_the_manifest() {
+    let manifest = Manifest::load(Path::new("../../examples/rust-steps/rehearsal.yaml")).unwrap();
+    let library = super::step_library(&Arc::new(manifest), Vec::new());
+    let library = library.compile().unwrap();
+    for (kind, text, own_name) in [
+        (StepKind::Given, "the worker is held for ever", "pack"),
+        (
+            StepKind::When,
+            "something drops all traffic",
+            "the database",
+        ),
+        (StepKind::Then, "M1 reached the end in time", "pack"),
+    ] {
+        let examples = library.related(kind, text).join("\n");
+        assert!(examples.contains(own_name), "{examples}");
+        for name in [
+            "processing",
+            "committed",
+            "accepted",
+            "partner",
+            "publisher",
+        ] {
+            assert!(!examples.contains(name), "{examples}");
+        }
     }
 }
 

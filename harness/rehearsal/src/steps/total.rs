@@ -246,8 +246,11 @@ fn expected_totals(
     table: Option<&Table>,
 ) -> Result<Vec<Expected>, Vec<StepIssue>> {
     let Some(pairs) = table.and_then(Table::pairs) else {
-        let missing = StepError::invalid("this step requires a table of totals")
-            .with_help("add a row for each total, such as `| completed | 4 |`");
+        let first = manifest.totals.keys().next();
+        let total = first.map_or(built_in_totals::LEFT_IN_QUEUE, String::as_str);
+        let missing = StepError::invalid("this step requires a table of totals").with_help(
+            format!("add a row for each total, such as `| {total} | 0 |`"),
+        );
         return Err(vec![missing.into()]);
     };
     let mut expected = Vec::new();
