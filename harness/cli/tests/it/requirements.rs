@@ -10,10 +10,13 @@ use std::sync::Arc;
 
 use regex::{Captures, Regex};
 use rehearsal_gherkin::{PathFilter, Scenario, Selection};
+use rehearsal_run::Exit;
 use serde::Deserialize;
 
 use crate::reference::harness_path;
+use crate::sandbox::Sandbox;
 
+const ACCEPTANCE_FILE: &str = "features/acceptance.feature";
 const REQUIREMENTS: &str = "system/RULES.md";
 const SCENARIO_LINK: &str = r"\[(?<name>[^\]]+)\]\((?:\.\./)?(?<file>features/\S+\.feature)#L\d+\)";
 
@@ -149,9 +152,32 @@ fn acceptance_tag_selects_the_five_tests_of_the_readme() {
     let linked = links
         .iter()
         .flat_map(|link| ScenarioLink::resolve(link).scenarios());
-    let linked: BTreeSet<_> = linked.map(|scenario| identify(&scenario)).collect();
+    let mut linked: BTreeSet<_> = linked.map(|scenario| identify(&scenario)).collect();
 
     let mut tagged = select(PathFilter::Path(path("features")));
     tagged.retain(|scenario| scenario.tags.iter().any(|tag| tag == "acceptance"));
+    let for_any_worker = select(PathFilter::Path(path(ACCEPTANCE_FILE)));
+    linked.extend(for_any_worker.iter().map(identify));
     assert_eq!(linked, tagged.iter().map(identify).collect());
+}
+
+#[test]
+fn our_own_systems_run_the_acceptance_file_unchanged() {
+    let sandbox = Sandbox::new(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("written.feature");
+    let output = sandbox.rehearse(&[
+        "scenario",
+        "--acceptance",
+        "--output",
+        file.to_str().unwrap(),
+    ]);
+    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
+    let written = fs::read_to_string(file).unwrap();
+    for copy in [
+        ACCEPTANCE_FILE,
+        "examples/rust-steps/acceptance/five.feature",
+    ] {
+        assert_eq!(read(copy), written, "{copy}");
+    }
 }
