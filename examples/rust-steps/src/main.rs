@@ -1,7 +1,8 @@
-//! A worker that packs one parcel for each order in its queue.
+//! A worker that packs one parcel for each order in its queue. With `COURIER_URL`, it also books a pickup.
 
 use std::env;
 use std::error::Error;
+use std::time::Duration;
 
 use aws_credential_types::Credentials;
 use aws_sdk_sqs::config::Region;
@@ -24,6 +25,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let queue = env::var("QUEUE_URL")?;
     // A deliberate bug for the tests to find.
     let delete_first = env::var("DELETE_FIRST")? == "yes";
+    let courier = env::var("COURIER_URL").ok().map(Courier::new);
     loop {
         let receive = sqs.receive_message().queue_url(&queue).wait_time_seconds(1);
         let Ok(received) = receive.send().await else {
@@ -35,6 +37,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
             if delete_first {
                 delete.clone().send().await?;
             }
+            if let Some(courier) = &courier
+                && courier
+                    .book(message.body().unwrap_or_default())
+                    .await
+                    .is_err()
+            {
+                // The queue delivers the message again. Each receive uses up an attempt, so make
+                // none during an outage.
+                courier.wait_until_healthy().await;
+                continue;
+            }
             sqlx::query("insert into parcels values ($1::json ->> 'id') on conflict do nothing")
                 .bind(message.body())
                 .execute(&mut database)
@@ -42,6 +55,40 @@ async fn main() -> Result<(), Box<dyn Error>> {
             if !delete_first {
                 delete.send().await?;
             }
+        }
+    }
+}
+
+struct Courier {
+    url: String,
+    client: reqwest::Client,
+}
+
+impl Courier {
+    fn new(url: String) -> Self {
+        // `reqwest` needs this if it has the feature `rustls-no-provider`.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = reqwest::Client::new();
+        Self { url, client }
+    }
+
+    /// Books the pickup of an order. The courier ignores a repeated request with the same key.
+    async fn book(&self, body: &str) -> Result<(), Box<dyn Error>> {
+        let order: serde_json::Value = serde_json::from_str(body)?;
+        let id = order["id"].as_str().ok_or("the order has no ID")?;
+        let request = self.client.post(format!("{}/bookings", self.url));
+        let request = request.header("Idempotency-Key", id).json(&order);
+        request.send().await?.error_for_status()?;
+        Ok(())
+    }
+
+    async fn wait_until_healthy(&self) {
+        loop {
+            let response = self.client.get(format!("{}/health", self.url)).send().await;
+            if response.is_ok_and(|response| response.status().is_success()) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_secs(5)).await;
         }
     }
 }

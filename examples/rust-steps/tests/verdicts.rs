@@ -193,6 +193,7 @@ fn guide_matches_this_crate() {
         &library,
         include_str!("../Cargo.toml"),
         include_str!("../features/parcels.feature"),
+        include_str!("courier.rs"),
         include_str!("features.rs"),
         include_str!("plain.rs"),
     ];
@@ -201,7 +202,7 @@ fn guide_matches_this_crate() {
     for block in blocks {
         let (language, code) = block.split_once('\n').unwrap();
         // This crate inherits its dependency line from the workspace.
-        if language == "console" || code.starts_with("[dev-dependencies]\nrehearsal = ") {
+        if language == "console" || code.contains("rehearsal = { path") {
             continue;
         }
         assert!(sources.iter().any(|source| source.contains(code)), "{code}");

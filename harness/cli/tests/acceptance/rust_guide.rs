@@ -23,9 +23,12 @@ debug = false
 aws-credential-types = { version = "1", features = ["hardcoded-credentials"] }
 aws-sdk-sqs = { version = "1", default-features = false, features = ["behavior-version-latest", "rt-tokio"] }
 aws-smithy-http-client = { version = "1", features = ["default-client"] }
+reqwest = { version = "0.13", default-features = false, features = ["json"] }
+rustls = { version = "0.23", default-features = false, features = ["ring"] }
+serde_json = "1"
 sqlx = { version = "0.9", default-features = false, features = ["postgres", "runtime-tokio"] }
 textwrap = "0.16.4"
-tokio = { version = "1", features = ["macros", "rt"] }
+tokio = { version = "1", features = ["macros", "rt", "time"] }
 url = "2"
 
 "#;
@@ -59,7 +62,12 @@ fn create_package() -> PathBuf {
         fs::create_dir(package.join(directory)).unwrap();
     }
     let example = repository().join("examples/rust-steps");
-    for file in ["src/main.rs", "rehearsal.yaml", "early-delete.yaml"] {
+    for file in [
+        "src/main.rs",
+        "rehearsal.yaml",
+        "courier.yaml",
+        "early-delete.yaml",
+    ] {
         fs::copy(example.join(file), package.join(file)).unwrap();
     }
     fs::write(package.join("Cargo.toml"), PACKAGE).unwrap();
