@@ -4,7 +4,12 @@ name: parcels
 
 dependencies:
   database: { protocol: postgres, provide: embedded }
-  queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
+  queue:
+    protocol: sqs
+    provide: embedded
+    queues:
+      orders: { dead_letter: { queue: dead, max_receives: 3 } }
+      dead: {}
 
 prepare:
   - { command: [packer, migrate], environment: { DATABASE_URL: "${database.url}" } }

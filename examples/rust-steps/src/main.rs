@@ -67,6 +67,10 @@ struct Courier {
 impl Courier {
     fn new(url: String) -> Self {
         // `reqwest` needs this if it has the feature `rustls-no-provider`.
+        #[expect(
+            deprecated,
+            reason = "the alternative to `ring` takes minutes to build"
+        )]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = reqwest::Client::new();
         Self { url, client }
