@@ -5,6 +5,9 @@ use std::fmt::Write as _;
 use indexmap::{IndexMap, IndexSet};
 use rehearsal_core::env_file::required_variables;
 
+/// The receives before a message goes to its dead-letter queue. The acceptance tests assume this limit.
+const DEFAULT_MAX_RECEIVES: u32 = 3;
+
 pub(super) type Environment = IndexMap<String, String>;
 
 /// A manifest that `init` is generating.
@@ -355,10 +358,22 @@ impl Dependency {
             ("redis", ..) if self.uses.is_none() => {
                 format!("{{ list: {} }}", quoted(queue))
             }
+            ("sqs", _, Some((_, dead))) => format!(
+                "{{ dead_letter: {{ queue: {}, max_receives: {DEFAULT_MAX_RECEIVES} }} }}",
+                quoted(dead)
+            ),
             ("kafka", ..) => kafka_queue(&self.queue_name(queue), queue),
             ("amqp" | "redis", ..) if is_renamed => format!("{{ name: {} }}", quoted(queue)),
             _ => "{}".to_owned(),
         }
+    }
+
+    /// Returns `dead` for the SQS queue `orders+dead`.
+    fn dead_letter_queues(&self) -> IndexSet<String> {
+        let queues = self.queues.iter().filter(|_| self.protocol == "sqs");
+        queues
+            .filter_map(|queue| Some(queue.split_once('+')?.1.to_owned()))
+            .collect()
     }
 
     fn write(&self, text: &mut String) {
@@ -384,7 +399,9 @@ impl Dependency {
                 let name = quoted(&self.queue_name(queue));
                 format!("{name}: {}", self.queue_keys(queue))
             };
-            let queues: Vec<String> = self.queues.iter().map(entry).collect();
+            let dead_letter_queues = self.dead_letter_queues();
+            let queues = self.queues.union(&dead_letter_queues);
+            let queues: Vec<String> = queues.map(entry).collect();
             keys.push(format!("queues: {{ {} }}", queues.join(", ")).replace("{  }", "{}"));
         }
         if let Some(comment) = &self.comment {

@@ -20,6 +20,8 @@ pub struct Options {
     ///
     /// This is needed only with `--no-record`, for placeholders, or to submit to a queue.
     ///
+    /// `sqs:orders+dead` moves a message to the dead-letter queue `dead` after three receives.
+    ///
     /// Redis queues have three forms. `redis:jobs` is a list. `redis:jobs+processing` is a list
     /// whose in-flight jobs move to the list `processing`. `redis:jobs@workers` is a stream with
     /// the consumer group `workers`.

@@ -30,6 +30,8 @@ struct Candidate {
     detail: Option<String>,
     /// The database and table that the call inserts into.
     inserts_into: Option<(DependencyName, String)>,
+    /// Whether the call is a request whose route has an idempotency key.
+    is_deduplicated: bool,
     /// What the call does, if it only sends, receives or deletes a queue message.
     queue_operation: Option<QueueOperation>,
 }
@@ -40,8 +42,8 @@ pub(super) struct Stages {
     pub(super) entries: Vec<Entry>,
     /// The entry for `terminal`, which names the stage at which a message is finished.
     pub(super) terminal: Option<Entry>,
-    /// Whether the terminal stage is a plain insert. A retry that reaches it again then adds a second
-    /// row, which is a bug, whereas a repeated update or request may be harmless.
+    /// Whether it is a bug if the terminal stage takes effect twice. That holds for a plain insert, and for a
+    /// request with an idempotency key, whose repeats do not count. Another repeated update or request may be harmless.
     pub(super) is_reached_once: bool,
     /// The entry for `totals`. It expects the terminal stage to insert one row per finished
     /// message.
@@ -74,7 +76,10 @@ pub(super) fn propose(
     let total = terminal.and_then(|index| row_count(&candidates[index], &stage_names[index]));
     Stages {
         entries: stages.chain(checkpoint_stages(manifest, runs)).collect(),
-        is_reached_once: terminal.is_some_and(|index| candidates[index].inserts_into.is_some()),
+        is_reached_once: terminal.is_some_and(|index| {
+            let last = &candidates[index];
+            last.inserts_into.is_some() || last.is_deduplicated
+        }),
         terminal: terminal.map(|index| Entry {
             key: "done".to_owned(),
             value: format!("{{ stage: {} }}", stage_names[index]),
@@ -189,6 +194,7 @@ fn candidate_for_call(
         name: names::stage_name(&name),
         detail,
         inserts_into: None,
+        is_deduplicated: false,
         queue_operation: None,
     };
     // The manifest must not get a secret. In a path, a wildcard replaces it. Any other call that has
@@ -229,7 +235,10 @@ fn candidate_for_call(
                 .split('/')
                 .filter(|segment| !segment.starts_with(['{', '*']));
             let name = format!("{method} {}", fixed.collect::<Vec<_>>().join("/"));
-            Some(new_candidate(call, name, None))
+            Some(Candidate {
+                is_deduplicated: has_key(manifest, dependency, method, &path),
+                ..new_candidate(call, name, None)
+            })
         }
         Signature::Statements(_) | Signature::Commit(_) => {
             let statement = main_statement(runs, recorded)?;
@@ -283,6 +292,12 @@ fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> S
     let mut routes = manifest.dependencies[dependency].routes().iter();
     let route = routes.find(|route| manifest.normalize_path(dependency, &route.path) == path);
     route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
+}
+
+/// Returns whether the route with this method and path has an idempotency key.
+fn has_key(manifest: &Manifest, dependency: &DependencyName, method: &str, path: &str) -> bool {
+    let mut routes = manifest.dependencies[dependency].routes().iter();
+    routes.any(|route| route.method == method && route.path == path && route.key_header.is_some())
 }
 
 /// Returns the write that best describes a committed transaction. Prefers statements with a message

@@ -135,7 +135,7 @@ fn save(
         SaveError::Changed(_) => CommandError::invalid(miette::miette!("{error}")),
         SaveError::Write { .. } => CommandError::harness_error(miette::miette!("{error}")),
     })?;
-    Ok(format!("wrote {}\n", path.display()))
+    Ok(format!("updated {}\n", path.display()))
 }
 
 /// Starts the servers of `manifest`, and records one round.
