@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::Store;
+use rehearsal_manifest::protocol::DeadLetter;
 use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue};
 use rehearsal_proxy::call::Attribute;
 use rehearsal_proxy::dependency::Expiry;
@@ -157,7 +158,8 @@ impl LeasedQueues {
         if let Some(dead_letter) = &definition.dead_letter {
             let arn = QueueAttributeName::QueueArn;
             let target = self.attributes(&dead_letter.queue, arn.clone()).await?;
-            let receives = dead_letter.max_receives.render(&lookup);
+            let receives = lookup(DeadLetter::OVERRIDE)
+                .map_or_else(|| dead_letter.max_receives.render(&lookup), Ok);
             let policy = serde_json::json!({
                 "deadLetterTargetArn": target.get(&arn).cloned().unwrap_or_default(),
                 "maxReceiveCount": receives.map_err(|error| error.to_string())?,

@@ -97,7 +97,7 @@ fn write_acceptance_tests(
     let path = arguments.output.clone().unwrap_or_else(default);
     create_all(&[&(path.clone(), include_str!("acceptance.feature").to_owned())])?;
     console.print(&format!(
-        "wrote the five acceptance tests to {}\n",
+        "wrote the five acceptance tests to {}; the second has two scenarios\n",
         path.display()
     ));
     print_how_to_run(&path, arguments, console);

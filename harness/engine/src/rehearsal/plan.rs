@@ -7,6 +7,7 @@ use indexmap::IndexMap;
 use rehearsal_containment::FileLog;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_manifest::protocol::CallPattern;
+use rehearsal_manifest::protocol::DeadLetter;
 use rehearsal_manifest::{Manifest, Process, Version};
 use rehearsal_proxy::dependency::Partitioning;
 
@@ -36,6 +37,7 @@ pub enum PlanError {
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Plan {
     settings: BTreeMap<String, String>,
+    max_receives: Option<u64>,
     instances: BTreeMap<RoleName, u32>,
     on_demand: BTreeSet<RoleName>,
     messages: IndexMap<MessageName, PlannedMessage>,
@@ -67,6 +69,11 @@ impl Plan {
     /// Overrides one of the manifest's settings.
     pub fn set(&mut self, setting: &str, value: impl Into<String>) {
         self.settings.insert(setting.to_owned(), value.into());
+    }
+
+    /// Overrides `max_receives` in every redrive policy.
+    pub fn set_max_receives(&mut self, receives: u64) {
+        self.max_receives = Some(receives);
     }
 
     /// Selects the version with which all processes start. If the manifest has an old version, the database is
@@ -373,6 +380,10 @@ impl Plan {
                 let value = self.settings.get(name).unwrap_or(&setting.default);
                 (format!("setting.{name}"), value.clone())
             })
+            .chain(
+                self.max_receives
+                    .map(|receives| (DeadLetter::OVERRIDE.to_owned(), receives.to_string())),
+            )
             .collect()
     }
 }

@@ -123,6 +123,11 @@ pub struct DeadLetter {
     pub extra_receives: Option<Template>,
 }
 
+impl DeadLetter {
+    /// The entry among a rehearsal's settings that replaces every `max_receives`. No placeholder has this name.
+    pub const OVERRIDE: &str = "max_receives";
+}
+
 /// The configuration of a protocol that has no keys of its own.
 impl Config for () {}
 

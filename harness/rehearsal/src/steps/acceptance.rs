@@ -90,19 +90,12 @@ pub(super) fn faults() -> Vec<Step> {
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::given("the limit on attempts is raised to {int}")
-            .doc("Overrides the setting `attempt limit`.")
+            .doc(
+                "Overrides the setting `attempt limit`. Without that setting and a quarantine, \
+                 overrides `max_receives` of the SQS queues.",
+            )
             .example("Given the limit on attempts is raised to 5")
-            .run(async |world: &mut ScenarioWorld, limit: u64| {
-                if !world.manifest().settings.contains_key(LIMIT_SETTING) {
-                    return Err(lacks(&format!(
-                        "the setting `{LIMIT_SETTING}`; add it under `settings`, and pass \
-                         `${{setting.{LIMIT_SETTING}}}` to the worker or its queue"
-                    )));
-                }
-                let plan = world.plan("the limit on attempts")?;
-                plan.set(LIMIT_SETTING, limit.to_string());
-                Ok(())
-            }),
+            .run(raise_limit),
         StepDefinition::then("the traffic shows")
             .doc(
                 "Compares a table with counts that need no query. `attempts` counts how often the \
@@ -138,6 +131,53 @@ fn lacks(what: &str) -> StepError {
     StepError::inconclusive(format!(
         "this test does not apply: the manifest lacks {what}"
     ))
+}
+
+async fn raise_limit(world: &mut ScenarioWorld, limit: u64) -> StepResult {
+    if world.manifest().settings.contains_key(LIMIT_SETTING) {
+        let plan = world.plan("the limit on attempts")?;
+        plan.set(LIMIT_SETTING, limit.to_string());
+        return Ok(());
+    }
+    if redrive_targets(world.manifest()).is_empty() {
+        return Err(lacks_limit("the worker or its queue"));
+    }
+    world.set_max_receives(limit)
+}
+
+fn lacks_limit(recipient: &str) -> StepError {
+    lacks(&format!(
+        "the setting `{LIMIT_SETTING}`; add it under `settings`, and pass \
+         `${{setting.{LIMIT_SETTING}}}` to {recipient}"
+    ))
+}
+
+/// Checks that no process can have replaced the redrive policy that a step has raised.
+async fn check_limit_was_kept(world: &mut ScenarioWorld) -> StepResult {
+    if world.max_receives().is_none() {
+        return Ok(());
+    }
+    let manifest = Arc::clone(world.manifest());
+    let pattern = parse_pattern(&manifest, "SetQueueAttributes")?;
+    let observer = world.running().await?.observer();
+    let mut roles = manifest.processes.keys();
+    match roles.find(|role| !observer.call_times(role, None, &pattern).is_empty()) {
+        Some(role) => Err(lacks_limit(&format!(
+            "`{role}`, which configures its queue itself"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the dead-letter queues of the redrive policies, unless the worker has a quarantine of its own.
+fn redrive_targets(manifest: &Manifest) -> Vec<&str> {
+    let policies = manifest.queues().filter_map(|(dependency, queue)| {
+        manifest.dependencies[dependency]
+            .config
+            .redrive_policy(queue)
+    });
+    let policies = policies.filter(|_| manifest.explore.allowed.is_empty());
+    policies.map(|policy| policy.queue.as_str()).collect()
 }
 
 /// The place at which an attempt begins its work. A careful worker has counted the attempt by then.
@@ -245,9 +285,9 @@ fn done_state(manifest: &Manifest) -> Result<&str, StepError> {
     let states: Vec<&str> = states.map(String::as_str).collect();
     let named = states.iter().find(|state| DONE_STATES.contains(state));
     let found = named.or(states.first().filter(|_| states.len() == 1));
-    found
-        .copied()
-        .ok_or_else(|| lacks("a state `done` under `terminal`"))
+    found.copied().ok_or_else(|| {
+        lacks("a state `done` under `terminal`; `rehearse init` may have left one in a comment")
+    })
 }
 
 /// Checks that the harness would see it if the system set a message aside.
@@ -307,7 +347,16 @@ async fn compare(world: &mut ScenarioWorld, expected: Expected) -> StepResult {
     if rows.iter().all(Row::is_match) {
         return Ok(());
     }
-    Err(StepError::mismatch("the traffic shows other counts", rows))
+    check_limit_was_kept(world).await?;
+    let error = StepError::mismatch("the traffic shows other counts", rows);
+    let manifest = world.manifest();
+    if manifest.explore.allowed.is_empty() && dead_letter_place().queues(manifest).is_err() {
+        return Err(error.with_help(
+            "the manifest has no place to set a message aside; if your system has one, give its queue \
+             a `dead_letter`, or list a terminal state under `explore.allowed`",
+        ));
+    }
+    Err(error)
 }
 
 /// Waits until the system is idle, and returns the value of `measure`.
@@ -375,17 +424,12 @@ async fn replay(world: &mut ScenarioWorld, message: MessageName) -> StepResult {
         }
         return run_command(world, REPLAY_COMMAND, Some(&message), None).await;
     }
-    let policies = manifest.queues().filter_map(|(dependency, queue)| {
-        manifest.dependencies[dependency]
-            .config
-            .redrive_policy(queue)
-    });
-    let queues: Vec<_> = policies.map(|policy| policy.queue.clone()).collect();
-    if queues.is_empty() || !manifest.explore.allowed.is_empty() {
+    let queues = redrive_targets(&manifest);
+    if queues.is_empty() {
         return Err(lacks_command(REPLAY_COMMAND));
     }
     let admin = world.running().await?.queues();
-    for queue in &queues {
+    for queue in queues {
         admin
             .redrive(queue)
             .await

@@ -53,8 +53,13 @@ pub(super) fn describe(
     evidence: &[&Evidence],
     named: &[MessageName],
 ) -> Vec<String> {
-    let messages = affected_messages(rehearsal, evidence, named);
+    let mut messages = affected_messages(rehearsal, evidence, named);
+    let others = messages.len().saturating_sub(MAX_LISTED);
+    messages.truncate(MAX_LISTED);
     let mut lines = locations(rehearsal, &messages);
+    if others > 0 && !lines.is_empty() {
+        lines.push(format!("and {}", plural(others, "more message")));
+    }
     lines.extend(repeated_requests(rehearsal, result));
     lines.extend(error_replies(rehearsal, cutoff, &messages));
     lines.extend(process_errors(rehearsal, cutoff, evidence));
@@ -94,7 +99,7 @@ fn affected_messages(
         if messages.is_empty() {
             messages.extend(unsettled);
         }
-        messages.into_iter().take(MAX_LISTED).cloned().collect()
+        messages.into_iter().cloned().collect()
     })
 }
 

@@ -10,7 +10,7 @@ use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, HoldCondition, Point};
 use rehearsal_engine::rehearsal::{Blame, IdleError};
 use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
-use rehearsal_manifest::Manifest;
+use rehearsal_manifest::{Manifest, built_in_totals};
 
 use super::count::Count;
 use super::parameters::Frequency;
@@ -134,7 +134,12 @@ async fn check_paused(world: &mut ScenarioWorld) -> StepResult {
     let snapshot = rehearsal.snapshot().await;
     let problem = match snapshot.map_err(StepError::harness_error)? {
         Ok(_) if (rehearsal.is_paused().await).map_err(StepError::harness_error)? => return Ok(()),
-        Ok(_) => "its consumers have taken every message, and wait for more".to_owned(),
+        Ok(snapshot) => match snapshot.total(built_in_totals::DEAD_LETTERS, None) {
+            0 => "its consumers have taken every message, and wait for more".to_owned(),
+            dead => {
+                format!("its consumers went on receiving, and left {dead} in a dead-letter queue")
+            }
+        },
         // The outage would excuse a timeout, but it is the very thing that must make the system quiet.
         Err(IdleError::NotIdle(busy)) if busy.blame() == Blame::System => busy.to_string(),
         Err(other) => return Err(not_idle_error(&other)),

@@ -70,6 +70,8 @@ pub struct ScenarioWorld {
     stopped: BTreeSet<RoleName>,
     /// Whether a step failed because the time that it states has passed.
     has_missed_deadline: bool,
+    /// The `max_receives` that a step has given to every redrive policy.
+    max_receives: Option<u64>,
     explorer: Explorer,
 }
 
@@ -91,6 +93,17 @@ impl ScenarioWorld {
             ));
         }
         Ok(&mut self.plan)
+    }
+
+    pub(super) fn set_max_receives(&mut self, receives: u64) -> Result<(), StepError> {
+        self.plan("the limit on attempts")?
+            .set_max_receives(receives);
+        self.max_receives = Some(receives);
+        Ok(())
+    }
+
+    pub(super) fn max_receives(&self) -> Option<u64> {
+        self.max_receives
     }
 
     /// Returns the declared messages.
@@ -664,6 +677,7 @@ impl World for ScenarioWorld {
             asserted_exits: AssertedExits::default(),
             stopped: BTreeSet::new(),
             has_missed_deadline: false,
+            max_receives: None,
             explorer: Explorer::new(context),
         })
     }
