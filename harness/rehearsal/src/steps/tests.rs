@@ -29,11 +29,7 @@ fn related_steps_use_the_names_of_the_manifest() {
     let library = library.compile().unwrap();
     for (kind, text, own_name) in [
         (StepKind::Given, "the worker is held for ever", "pack"),
-        (
-            StepKind::When,
-            "something drops all traffic",
-            "the database",
-        ),
+        (StepKind::When, "something drops all traffic", "the queue"),
         (StepKind::Then, "M1 reached the end in time", "pack"),
     ] {
         let examples = library.related(kind, text).join("\n");
