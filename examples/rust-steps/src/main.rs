@@ -29,6 +29,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     loop {
         let receive = sqs.receive_message().queue_url(&queue).wait_time_seconds(1);
         let Ok(received) = receive.send().await else {
+            tokio::time::sleep(Duration::from_secs(5)).await;
             continue;
         };
         for message in received.messages() {
