@@ -73,6 +73,10 @@ impl Courier {
             reason = "the alternative to `ring` takes minutes to build"
         )]
         let _ = rustls::crypto::ring::default_provider().install_default();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "a worker does not use the harness"
+        )]
         let client = reqwest::Client::new();
         Self { url, client }
     }

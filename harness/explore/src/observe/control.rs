@@ -204,10 +204,8 @@ async fn observe(
     let mut periods = jobs.periods(context.manifest());
     periods.extend(fault_free.iter().filter_map(|(load, runs)| {
         let (job, body) = first_job(context.manifest(), load, &runs[0])?;
-        Some((
-            load.kind.clone().unwrap_or_default(),
-            jobs.period(job, body)?,
-        ))
+        let kind = load.kind.clone().unwrap_or_default();
+        Some((kind, jobs.period(job, body)?))
     }));
     let recorded = FirstControls {
         routine: context.routine(),

@@ -227,9 +227,7 @@ async fn submit(run: &Serial, deployment: &Deployment) -> Result<Unchecked, Rehe
                 let is_graceful = false;
                 restart_all(deployment, is_graceful).await?;
             }
-            Purpose::NextRun(interval) if index > 0 => {
-                _ = deployment.leap(interval, client.pace).await;
-            }
+            Purpose::NextRun(after) if index > 0 => _ = deployment.leap(after, client.pace).await,
             _ => {}
         }
         if run.load.victim.is_some() && index + 1 == run.order.len() {

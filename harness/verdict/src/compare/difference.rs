@@ -15,8 +15,8 @@ use super::item::{Item, State};
 
 /// Longer values are shortened in a difference, because a record can hold a whole file.
 const MAX_CHARS: usize = 300;
-/// The part of an address that stands for all notifications through a server.
-const NOTIFICATIONS: &str = "(notifications)";
+/// The part of an address that stands for all broadcasts through a server.
+const BROADCASTS: &str = "(broadcasts)";
 
 /// A record that is missing, extra or changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,13 +183,13 @@ impl Difference {
         }
     }
 
-    /// Describes a notification that `call` sends in the fault-free runs, and never in the test.
+    /// Describes a broadcast that `call` sends in the fault-free runs, and never in the test.
     pub(crate) fn unsent(call: &NormalizedCall) -> Self {
         Self {
             kind: DifferenceKind::Missing,
             store_kind: StoreKind::Requests,
             store: call.dependency.to_string(),
-            address: format!("{}/{NOTIFICATIONS}", call.dependency),
+            address: format!("{}/{BROADCASTS}", call.dependency),
             record: call.to_string(),
             changes: Vec::new(),
             ignore: Vec::new(),
@@ -199,8 +199,8 @@ impl Difference {
     }
 
     /// Returns whether this is the result of [`Self::unsent`].
-    pub(crate) fn is_notification(&self) -> bool {
-        self.address.ends_with(NOTIFICATIONS)
+    pub(crate) fn is_broadcast(&self) -> bool {
+        self.address.ends_with(BROADCASTS)
     }
 
     /// Describes the changed values of `item`.

@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    fn state(stored: &str, sent: &str) -> State {
+    fn state(kept: &str, sent: &str) -> State {
         let store = |name: &str, code: &str| {
             Store::new(
                 StoreKind::Table,
@@ -117,7 +117,7 @@ mod tests {
             )
         };
         let stores = vec![
-            store("invitations", stored),
+            store("invitations", kept),
             store("mails", &format!("/join?code={sent}")),
         ];
         State::new(stores, UNIX_EPOCH, UNIX_EPOCH)

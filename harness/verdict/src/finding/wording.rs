@@ -145,11 +145,8 @@ fn describe_damage(flow: &Flow, state: &str, kind: Mark, difference: &Difference
             _ => "makes a request fail".to_owned(),
         };
     }
-    if difference.is_notification() {
-        return format!(
-            "never sends its notification through `{}`",
-            difference.store
-        );
+    if difference.is_broadcast() {
+        return format!("never sends its broadcast through `{}`", difference.store);
     }
     if difference.store_kind == StoreKind::Requests {
         let call = flow.calls.iter().find(|call| call.writes(difference));

@@ -10,7 +10,7 @@ use crate::judge::doomed::{Doomed, Writes};
 use crate::judge::expiring::ExpiringKeys;
 use crate::judge::fates::{SetAside, messages_in, set_aside};
 use crate::judge::retry_traces::RetryTraces;
-use crate::judge::sending::{drop_copies, unavoidable_copies, unsent_notifications};
+use crate::judge::sending::{drop_copies, unavoidable_copies, unsent_broadcasts};
 use crate::judge::test::{Course, Judge};
 use crate::model::conflict::{is_queued_hold, keep_overwrites};
 use crate::model::fault_kind::FaultKind;
@@ -124,7 +124,7 @@ pub(super) fn collect<'a>(
             doomed.is_some(),
         )
     });
-    let mut unsent = unsent_notifications(judge, calls);
+    let mut unsent = unsent_broadcasts(judge, calls);
     unsent.retain(|unsent| !judge.behavior.baseline.filter.ignores(&unsent.address));
     let race = judge
         .test

@@ -1,6 +1,6 @@
 //! Judges what a job sends through a medium that promises no more than one delivery or another.
 //!
-//! A notification leaves no state, and must occur at least once. A queue delivers at least once, so its consumers
+//! A broadcast leaves no state, and must occur at least once. A queue delivers at least once, so its consumers
 //! must expect an identical copy.
 
 use std::collections::BTreeSet;
@@ -15,9 +15,9 @@ use crate::model::fault_kind::FaultClass;
 use crate::model::flow::CallKind;
 use crate::model::point::TestCase;
 
-/// Returns the notifications of the fault-free run that are not among `calls`. Those to which the system subscribes
+/// Returns the broadcasts of the fault-free run that are not among `calls`. Those to which the system subscribes
 /// itself only wake it up, and the effects of that are compared.
-pub(super) fn unsent_notifications(judge: &Judge<'_>, calls: &[AnsweredCall]) -> Vec<Difference> {
+pub(super) fn unsent_broadcasts(judge: &Judge<'_>, calls: &[AnsweredCall]) -> Vec<Difference> {
     let usual = &judge.workload.runs[0].calls;
     let is_subscribed = |sent: &NormalizedCall| {
         let mut startup = judge.behavior.baseline.startup.iter();
@@ -33,7 +33,7 @@ pub(super) fn unsent_notifications(judge: &Judge<'_>, calls: &[AnsweredCall]) ->
     };
     let sent = judge.flow.calls.iter().map(|own| &own.call);
     let sent: BTreeSet<_> = sent
-        .filter(|call| is_notification(call) && !is_subscribed(call))
+        .filter(|call| is_broadcast(call) && !is_subscribed(call))
         .collect();
     sent.into_iter()
         .filter(|sent| count(calls, sent) < count(usual, sent))
@@ -41,7 +41,7 @@ pub(super) fn unsent_notifications(judge: &Judge<'_>, calls: &[AnsweredCall]) ->
         .collect()
 }
 
-fn is_notification(call: &NormalizedCall) -> bool {
+fn is_broadcast(call: &NormalizedCall) -> bool {
     let text = call.to_string();
     call.is_broadcast() || text.starts_with("notify ") || text.starts_with("select pg_notify")
 }
