@@ -9,7 +9,7 @@ SCHEMA = "create table payments (id text primary key)"
 
 
 def handle(db, ledger, job):
-    logging.info("started %s", job.id)
+    logging.getLogger("worker").info("started %s", job.id)
     db.execute("insert into payments values (%s) on conflict do nothing", [job.id])
     line = f"{job.id},40.00\n"
     ledger.seek(0)
