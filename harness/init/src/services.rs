@@ -347,6 +347,12 @@ impl Converter<'_> {
         } else {
             self.adapt_to_host(&mut process);
         }
+        let ignored = service.unsupported_keys.iter();
+        process.todos.extend(ignored.map(|key| {
+            Todo::Check(format!(
+                "ignored `{key}`; give the process what it needs in another way"
+            ))
+        }));
         mark_unset_variables(service, &mut process);
         process
     }
@@ -364,7 +370,7 @@ impl Converter<'_> {
         }
     }
 
-    /// Runs a mounted executable from the host, and reports the settings that have no equivalent.
+    /// Runs a mounted executable from the host, and reports the other mounts.
     fn apply_mounts(&self, service: &Service, process: &mut Process) {
         let mut lost = Vec::new();
         for (target, source) in &service.volumes {
@@ -378,12 +384,6 @@ impl Converter<'_> {
                 (None, _) => lost.push(format!("the volume at {target}")),
             }
         }
-        lost.extend(
-            service
-                .unsupported_keys
-                .iter()
-                .map(|key| format!("`{key}`")),
-        );
         if !lost.is_empty() {
             process.todos.push(Todo::Check(format!(
                 "ignored {}; build anything that the process needs into its image",
