@@ -95,12 +95,13 @@ pub(super) fn contents(manifest: &Arc<Manifest>) -> Vec<Step> {
                 "Checks the [content](#check-content) of the requests to a service, including those \
                  that failed. The row `only` selects a route. Fails if there is no request.",
             )
-            .example(
-                "Then every request to the partner for M1 has\n  \
+            .example(format!(
+                "Then every request to the {} for M1 has\n  \
                  | header Content-Type | application/json          |\n  \
                  | $.amount            | 100                       |\n  \
                  | idempotency key     | the same on every attempt |",
-            )
+                example_service(manifest),
+            ))
             .read_and_run(manifest, read_content_checks, check_contents),
         gap.alias("{target} is/are retried after at least {duration}")
             .with_synonyms("waits backoff retry retrying later second next sooner between")
@@ -108,7 +109,7 @@ pub(super) fn contents(manifest: &Arc<Manifest>) -> Vec<Step> {
                 "Checks the time between the starts of two attempts of one request. If no request \
                  was repeated, the scenario is inconclusive.",
             )
-            .example("Then the requests to the partner for M1 are at least 2s apart")
+            .example(format!("Then the requests to the {} for M1 are at least 2s apart", example_service(manifest)))
             .read_and_run(
                 manifest,
                 |manifest: &Manifest, service: Service, target: MessageFilter, minimum: Duration| {
@@ -232,6 +233,16 @@ async fn check_writes(
             result.map_err(|error| error.with_entries(writes))
         })
     })
+}
+
+/// Returns a name for the `{service}` of an example, which any word would match.
+fn example_service(manifest: &Manifest) -> &str {
+    let mut dependencies = manifest.dependencies.iter();
+    let written = dependencies.find(|(_, dependency)| {
+        let mut routes = dependency.routes().iter();
+        routes.any(|route| route.is_write(&route.method))
+    });
+    written.map_or("service", |(name, _)| name.as_str())
 }
 
 /// The `{service}` parameter. It is empty if the step leaves it out.
