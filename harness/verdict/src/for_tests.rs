@@ -61,7 +61,7 @@ pub(crate) fn worker(instance: u32, start: u32) -> Incarnation {
 }
 
 fn is_redis_command(name: &str) -> bool {
-    ["GET ", "INCR ", "SET ", "SETEX "]
+    ["DEL ", "GET ", "INCR ", "SET ", "SETEX "]
         .iter()
         .any(|start| name.starts_with(start))
 }
