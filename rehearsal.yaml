@@ -597,7 +597,10 @@ explore:
     - results.number
     - outbox.failures
     - outbox.message_id
+    # The health of each dependency, which any failed call changes.
+    - dependencies.failing
     - dependencies.last_success_at
+    - dependencies.outage_ended_at
 
 # Deliberate bugs that `rehearse mutate` enables to check that the scenarios catch them.
 mutants:
