@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::{plural, short_list};
+use rehearsal_manifest::Template;
 
 use crate::compare::{Difference, DifferenceKind, Direction, State};
 use crate::judge::classify::Assessment;
@@ -122,6 +123,27 @@ pub(super) fn has_excess(judge: &Judge<'_>, standing: &Standing<'_>) -> bool {
     })
 }
 
+/// Returns how many deliveries the process of `test` needs to give up by itself, if the manifest says that it does.
+fn declared_receives(judge: &Judge<'_>, test: &TestCase) -> Option<usize> {
+    let manifest = judge.manifest();
+    let number = |template: &Option<Template>| -> Option<usize> {
+        let value = template.as_ref()?.render(&|name| manifest.default_of(name));
+        value.ok()?.parse().ok()
+    };
+    let queues = manifest
+        .processes
+        .get(&test.site.crash_point()?.process)?
+        .consumes
+        .iter();
+    let limits = queues.map(|(dependency, queue)| {
+        let policy = manifest.dependencies[dependency]
+            .config
+            .redrive_policy(queue)?;
+        Some(number(&policy.attempts)? + 1 + number(&policy.extra_receives).unwrap_or_default())
+    });
+    limits.collect::<Option<Vec<_>>>()?.into_iter().max()
+}
+
 /// Adds the fates that are wrong to `assessment`. Returns the records that still call a dead letter pending.
 pub(super) fn assess(
     judge: &Judge<'_>,
@@ -141,6 +163,14 @@ pub(super) fn assess(
         let reason = format!(
             "the message killed its worker {}, {end}",
             plural(hits, "time")
+        );
+        assessment.add(Mark::Stuck, ReasonId::CrashLoop, reason);
+    } else if test.fault == FaultKind::Poison
+        && let Some((limit, hits)) = declared_receives(judge, test).zip(hits)
+        && hits > limit
+    {
+        let reason = format!(
+            "the message killed its worker {hits} times, although the manifest's `attempts` allow for {limit} deliveries"
         );
         assessment.add(Mark::Stuck, ReasonId::CrashLoop, reason);
     }
