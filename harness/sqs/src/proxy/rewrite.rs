@@ -175,6 +175,10 @@ impl Rewriter<'_> {
 
     /// Returns the rewritten URL, or `None` if it is unchanged.
     fn url(&self, url: &str) -> Option<String> {
+        // Amazon SQS takes the name of a queue in place of its URL.
+        if !url.contains('/') {
+            return self.name(url);
+        }
         let rest = url
             .strip_prefix("http://")
             .or_else(|| url.strip_prefix("https://"))?;
@@ -334,6 +338,7 @@ mod tests {
             ("CreateQueue", format!(r#"{{"QueueName":"NAME","Attributes":{{"RedrivePolicy":"{policy}"}}}}"#)),
             ("GetQueueUrl", r#"{"QueueName":"NAME"}"#.to_owned()),
             ("ReceiveMessage", r#"{"QueueUrl":"http://127.0.0.1:9/1/NAME"}"#.to_owned()),
+            ("ReceiveMessage", r#"{"QueueUrl":"NAME"}"#.to_owned()),
             ("StartMessageMoveTask", r#"{"SourceArn":"arn:aws-cn:sqs:r:1:NAME","DestinationArn":"arn:aws:sqs:r:1:NAME.fifo"}"#.to_owned()),
         ] {
             let ours = body.replace("NAME", "jobs");
