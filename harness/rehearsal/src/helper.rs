@@ -74,7 +74,9 @@ mod queue_server {
     /// Reads the options that the harness passes to its own server. They are a part of those of
     /// `rehearse serve queue`, whose parser a library's user should not have to compile.
     fn parse(mut arguments: &[&OsStr]) -> Result<QueueOptions, Box<dyn Error>> {
-        let (mut port, mut in_container, mut data) = (serve_queue::DEFAULT_PORT, false, None);
+        let mut port = serve_queue::DEFAULT_PORT;
+        let mut in_container = false;
+        let mut data = None;
         loop {
             arguments = match arguments {
                 [] => break,
