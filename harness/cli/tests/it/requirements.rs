@@ -1,4 +1,4 @@
-//! Checks the links from the README and `system/RULES.md` to scenarios, code and mutants.
+//! Checks the links from `system/README.md` and `system/RULES.md` to scenarios, code and mutants.
 //!
 //! After you move a scenario, run `UPDATE_DOCS=1 cargo test --test it requirements` to correct the
 //! line numbers in the links.
@@ -82,7 +82,7 @@ struct Mutant {
 #[test]
 fn scenario_links_have_the_right_line() {
     let links = Regex::new(SCENARIO_LINK).unwrap();
-    for page in ["README.md", REQUIREMENTS] {
+    for page in ["system/README.md", REQUIREMENTS] {
         let text = read(page);
         let corrected = links.replace_all(&text, |link: &Captures<'_>| {
             let (address, _) = link[0].rsplit_once("#L").unwrap();
@@ -144,7 +144,7 @@ fn every_requirement_has_code_and_a_mutant_that_its_scenario_catches() {
 #[test]
 fn acceptance_tag_selects_the_five_tests_of_the_readme() {
     let identify = |scenario: &Arc<Scenario>| scenario.name.clone();
-    let readme = read("README.md");
+    let readme = read("system/README.md");
     let links = Regex::new(SCENARIO_LINK).unwrap();
     let rows = readme.lines().filter(|line| line.starts_with("| "));
     let links: Vec<_> = rows.filter_map(|row| links.captures(row)).collect();
