@@ -8,6 +8,8 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::redact::redactor;
+
 /// A key that lives longer than this holds data. It is not a cache or a lock.
 pub const MAX_CACHE_LIFETIME: Duration = Duration::from_hours(31 * 24);
 /// The name of the store with the files of the manifest's directory.
@@ -55,8 +57,8 @@ pub enum StoreKind {
     /// its ID. Otherwise it is null. An undeclared consumer group is a record of its stream, whose
     /// `field` is `group:NAME`. A key in database N > 0 has the prefix `dbN:`.
     Keys,
-    /// A queue of a message broker. Each message that was not deleted is a record with the field
-    /// `body`.
+    /// A queue of a message broker. Each message that was not deleted is a record with the fields
+    /// `body` and `headers`.
     Queue,
     /// An external service. Each request that had an effect is a record with the fields `method`,
     /// `path`, `query`, `body` and `headers`.
@@ -114,14 +116,9 @@ impl Store {
         }
     }
 
-    /// Creates the store of a queue from the body of each message. An unknown body is `None`.
-    pub fn queue(name: String, bodies: impl IntoIterator<Item = Option<String>>) -> Self {
-        let record = |body: Option<String>| Record::new([("body", body.into())]);
-        Self::new(
-            StoreKind::Queue,
-            name,
-            bodies.into_iter().map(record).collect(),
-        )
+    /// Creates the store of a queue from records that [`Record::message`] made.
+    pub fn queue(name: String, messages: impl IntoIterator<Item = Record>) -> Self {
+        Self::new(StoreKind::Queue, name, messages.into_iter().collect())
     }
 }
 
@@ -138,6 +135,43 @@ impl Record {
     pub fn object(kind: &str, name: &str, definition: &str) -> Self {
         let fields = [("kind", kind), ("name", name), ("definition", definition)];
         Self::new(fields.map(|(field, text)| (field, text.into())))
+    }
+
+    /// Creates a record of a [`StoreKind::Queue`] store. An unknown body is `None`.
+    pub fn message(body: Option<String>) -> Self {
+        Self::new([("body", body.into())])
+    }
+
+    /// Adds those `headers` of a request or a message that the application chooses. Only the presence of a
+    /// credential or a count is kept, because a retry may renew the first and raise the second.
+    #[must_use]
+    pub fn with_headers(mut self, headers: impl IntoIterator<Item = (String, String)>) -> Self {
+        const TRANSPORT: &str = "accept amz- baggage connection content-length date expect host keep-alive proxy- \
+            sentry- trace transfer- user-agent x-amz";
+        const RENEWED: &str = "attempt auth cookie key retry signature token";
+        let own = headers.into_iter().filter_map(|(name, value)| {
+            let name = name.to_ascii_lowercase();
+            if TRANSPORT.split(' ').any(|start| name.starts_with(start)) {
+                return None;
+            }
+            redactor().observe_header(&name, &value);
+            let is_renewed = RENEWED.split(' ').any(|word| name.contains(word))
+                || value.parse::<u8>().is_ok()
+                || redactor().text(&value) != *value;
+            Some((
+                name,
+                if is_renewed {
+                    "(any)".to_owned()
+                } else {
+                    value
+                },
+            ))
+        });
+        let own: Map<String, Value> = own.map(|(name, value)| (name, value.into())).collect();
+        if !own.is_empty() {
+            self.fields.insert("headers".to_owned(), own.into());
+        }
+        self
     }
 
     pub fn new<const N: usize>(fields: [(&str, Value); N]) -> Self {

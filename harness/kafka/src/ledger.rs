@@ -503,10 +503,12 @@ impl Ledger {
 
 fn to_state(record: &Record) -> state::Record {
     let body = ("body", record.value.as_deref().map(state::text).into());
-    match &record.key {
+    let fields = match &record.key {
         Some(key) => state::Record::new([("key", state::text(key).into()), body]),
         None => state::Record::new([body]),
-    }
+    };
+    let headers = record.headers.iter();
+    fields.with_headers(headers.map(|(name, value)| (name.clone(), state::text(value))))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! | request | effect | body | response |
 //! |---|---|---|---|
 //! | `GET callers?queue=NAME` | lists the TCP ports of a queue's clients | | [`Ports`] |
-//! | `GET messages?prefix=TEXT` | lists the messages of the queues with a name prefix | | [`Bodies`] |
+//! | `GET messages?prefix=TEXT` | lists the messages of the queues with a name prefix | | [`Messages`] |
 //! | `POST due` | ends the delay of a message | [`MessageRequest`] | [`MessageResponse`] |
 //! | `POST release` | ends the long polls on a queue | [`Release`] | [`Released`] |
 //! | `POST forget` | ends a message's deduplication window | [`MessageRequest`] | [`MessageResponse`] |
@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::api_error::{ApiError, ErrorCode};
+use crate::content::Content;
 use crate::context::Shared;
 use crate::journal::Record;
 
@@ -40,8 +41,16 @@ pub struct Ports {
     pub ports: BTreeSet<u16>,
 }
 
-/// The bodies of the visible, in-flight and delayed messages of each queue, oldest first.
-pub type Bodies = BTreeMap<String, Vec<String>>;
+/// The visible, in-flight and delayed messages of each queue, oldest first.
+pub type Messages = BTreeMap<String, Vec<Listed>>;
+
+/// What a sender has put into a message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listed {
+    pub body: String,
+    /// The value of each attribute.
+    pub attributes: BTreeMap<String, Vec<u8>>,
+}
 
 /// A request that refers to one message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,7 +132,7 @@ pub(crate) fn handle(
 ) -> Result<Vec<u8>, AdminError> {
     match (method.as_str(), endpoint) {
         ("GET", "callers") => render(&callers(shared, parameters)?),
-        ("GET", "messages") => render(&bodies(shared, parameters)?),
+        ("GET", "messages") => render(&messages(shared, parameters)?),
         ("POST", "due") => render(&make_due(shared, &parse(body)?)?),
         ("POST", "release") => {
             let Release { queue } = parse(body)?;
@@ -162,7 +171,7 @@ fn callers(shared: &Shared, parameters: &str) -> Result<Ports, AdminError> {
     Ok(Ports { ports })
 }
 
-fn bodies(shared: &Shared, parameters: &str) -> Result<Bodies, AdminError> {
+fn messages(shared: &Shared, parameters: &str) -> Result<Messages, AdminError> {
     let prefix = parameters
         .strip_prefix("prefix=")
         .ok_or_else(|| AdminError::bad_request("missing prefix; use messages?prefix=TEXT"))?;
@@ -172,9 +181,19 @@ fn bodies(shared: &Shared, parameters: &str) -> Result<Bodies, AdminError> {
             .queues_after(prefix)
             .take_while(|queue| queue.name.starts_with(prefix));
         queues
-            .map(|queue| (queue.name.clone(), queue.bodies()))
+            .map(|queue| (queue.name.clone(), queue.contents().map(list).collect()))
             .collect()
     }))
+}
+
+fn list(content: &Content) -> Listed {
+    let attributes = content.attributes.iter();
+    Listed {
+        body: content.body.clone(),
+        attributes: attributes
+            .map(|(name, value)| (name.clone(), value.payload.bytes().to_vec()))
+            .collect(),
+    }
 }
 
 fn make_due(shared: &Shared, request: &MessageRequest) -> Result<MessageResponse, AdminError> {

@@ -19,7 +19,7 @@ use aws_sdk_sqs::types::{
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::state::Store;
+use rehearsal_core::state::{Record, Store, text};
 use rehearsal_manifest::protocol::DeadLetter;
 use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue};
 use rehearsal_proxy::call::Attribute;
@@ -314,11 +314,20 @@ impl LeasedQueues {
 
     /// Returns the message bodies of each queue, by server-side name. Only the embedded server can
     /// show a body without delivering the message. Other servers only tell how many there are.
-    async fn bodies(&self) -> Result<BTreeMap<String, Vec<Option<String>>>, String> {
+    async fn messages(&self) -> Result<BTreeMap<String, Vec<Record>>, String> {
         if self.has_admin_api {
             let endpoint = format!("messages?prefix={}", self.names.prefix());
-            let bodies = async { self.admin_get(&endpoint).await?.json().await };
-            return bodies.await.map_err(|error| error.to_string());
+            let listed = async {
+                self.admin_get(&endpoint)
+                    .await?
+                    .json::<admin::Messages>()
+                    .await
+            };
+            let queues = listed.await.map_err(|error| error.to_string())?.into_iter();
+            let records = |listed: Vec<admin::Listed>| listed.into_iter().map(to_record).collect();
+            return Ok(queues
+                .map(|(name, listed)| (name, records(listed)))
+                .collect());
         }
         let request = self.client.list_queues().max_results(1000);
         let listed = request.queue_name_prefix(self.names.prefix()).send().await;
@@ -326,7 +335,7 @@ impl LeasedQueues {
         // AWS lists a new queue only after a delay.
         let declared = self.queues.values().map(|leased| &leased.url);
         let urls: BTreeSet<_> = declared.chain(listed.queue_urls()).collect();
-        let mut bodies = BTreeMap::new();
+        let mut messages = BTreeMap::new();
         for url in urls {
             let request = self.client.get_queue_attributes().queue_url(url);
             let is_gone = GetQueueAttributesError::is_queue_does_not_exist;
@@ -341,9 +350,9 @@ impl LeasedQueues {
             };
             let count = usize::try_from(queue_counts(&attributes).total()).unwrap_or(0);
             let name = url.rsplit('/').next().unwrap_or(url);
-            bodies.insert(name.to_owned(), vec![None; count]);
+            messages.insert(name.to_owned(), vec![Record::message(None); count]);
         }
-        Ok(bodies)
+        Ok(messages)
     }
 
     /// Deletes all queues of the rehearsal, including those that the system created.
@@ -383,6 +392,12 @@ impl LeasedQueues {
     }
 }
 
+fn to_record(message: admin::Listed) -> Record {
+    let attributes = message.attributes.into_iter();
+    Record::message(Some(message.body))
+        .with_headers(attributes.map(|(name, value)| (name, text(&value))))
+}
+
 impl Lease for LeasedQueues {
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
         let mut values = vec![("url".to_owned(), format!("http://{address}"))];
@@ -407,16 +422,16 @@ impl Lease for LeasedQueues {
 
     fn state<'a>(&'a self, name: &'a DependencyName) -> BoxFuture<'a, Result<Vec<Store>, String>> {
         Box::pin(async move {
-            let store = |(server_name, bodies): (String, Vec<_>)| {
+            let store = |(server_name, messages): (String, Vec<_>)| {
                 let declared = self
                     .queues
                     .iter()
                     .find(|(_, queue)| queue.name == server_name);
                 let queue = declared.map(|(queue, _)| queue.clone());
                 let queue = queue.or_else(|| self.names.system_name(&server_name));
-                Store::queue(format!("{name}/{}", queue.unwrap_or(server_name)), bodies)
+                Store::queue(format!("{name}/{}", queue.unwrap_or(server_name)), messages)
             };
-            Ok(self.bodies().await?.into_iter().map(store).collect())
+            Ok(self.messages().await?.into_iter().map(store).collect())
         })
     }
 

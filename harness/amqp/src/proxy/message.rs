@@ -3,6 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
+use rehearsal_core::state::{Record, text};
 use rehearsal_proxy::call::Item;
 
 use super::field::{FieldReader, Table, Writer};
@@ -61,18 +62,24 @@ impl AmqpMessage {
     /// do not assign message IDs. The hash is the same when the message is published and when it is
     /// delivered.
     pub(super) fn fingerprint(&self) -> u64 {
-        let is_stable = |name: &Bytes| {
-            !name.starts_with(b"x-") && !UNSTABLE_FIELDS.iter().any(|unstable| name == unstable)
-        };
-        let mut stable: Vec<_> = self
-            .fields
-            .iter()
-            .filter(|(name, _)| is_stable(name))
-            .collect();
+        let mut stable: Vec<_> = self.stable_fields().collect();
         stable.sort();
         let mut hasher = DefaultHasher::new();
         (&self.body, stable).hash(&mut hasher);
         hasher.finish()
+    }
+
+    /// Returns the headers and properties that a broker leaves as they are.
+    fn stable_fields(&self) -> impl Iterator<Item = &(Bytes, Bytes)> {
+        self.fields.iter().filter(|(name, _)| {
+            !name.starts_with(b"x-") && !UNSTABLE_FIELDS.iter().any(|unstable| name == unstable)
+        })
+    }
+
+    pub(super) fn to_record(&self) -> Record {
+        let headers = self.stable_fields();
+        Record::message(Some(text(&self.body)))
+            .with_headers(headers.map(|(name, value)| (text(name), text(value))))
     }
 
     pub(super) fn item(&self, queue: &str, message_id: &str) -> Item {

@@ -16,7 +16,7 @@ use std::time::Instant;
 
 use indexmap::IndexMap;
 use rehearsal_clock::{Obstacle, Time};
-use rehearsal_core::state::{Record, Store, text};
+use rehearsal_core::state::{Record, Store};
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use rehearsal_proxy::call::{Item, QueueEffect};
 use rehearsal_proxy::intercept::Call;
@@ -522,16 +522,18 @@ impl QueueTracker {
             }
         }
         // List the messages in flight, and then exactly as many waiting ones as the broker counts.
-        // `None` stands for a waiting message whose body the proxies have not seen.
+        // The proxies may not have seen the body of a waiting message.
         let store = |(queue, count): (&String, &usize)| {
-            let body = |message: &&AmqpMessage| Some(text(&message.body));
+            let record = |message: &&AmqpMessage| message.to_record();
             let known = waiting.get(queue.as_str()).into_iter();
-            let known = known.chain(dead_lettered.get(queue)).flatten().map(body);
-            let waiting = known.chain(std::iter::repeat(None)).take(*count);
+            let known = known.chain(dead_lettered.get(queue)).flatten().map(record);
+            let waiting = known
+                .chain(std::iter::repeat(Record::message(None)))
+                .take(*count);
             let in_flight = in_flight.get(queue.as_str()).into_iter().flatten();
             let name = self.manifest_name(queue).unwrap_or_else(|| queue.clone());
             let name = format!("{}/{name}", self.dependency);
-            Store::queue(name, in_flight.map(body).chain(waiting))
+            Store::queue(name, in_flight.map(record).chain(waiting))
         };
         ready.iter().map(store).collect()
     }

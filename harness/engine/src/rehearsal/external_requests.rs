@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::redact::redactor;
 use rehearsal_core::state::{Record, Store, StoreKind, digest};
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_manifest::{Manifest, Provide, lookup};
@@ -109,10 +108,8 @@ impl ExternalRequests {
             Some(key) if method != "DELETE" => _ = stored.insert(key.clone()),
             _ => {}
         }
-        record
-            .fields
-            .insert("headers".into(), own_headers(&request.headers));
-        requests.push((resource, record));
+        let headers = request.headers.iter().cloned();
+        requests.push((resource, record.with_headers(headers)));
     }
 
     /// Returns the two values of the header `name`, if `service` got the same write with each. Its times may
@@ -143,35 +140,6 @@ impl ExternalRequests {
         };
         self.services().iter().map(store).collect()
     }
-}
-
-/// Returns the headers that the application chooses. Only the presence of a credential or a count is kept, because a
-/// retry may renew the first and raise the second.
-fn own_headers(headers: &HeaderList) -> Value {
-    const TRANSPORT: &str = "accept amz- baggage connection content-length date expect host keep-alive proxy- sentry- \
-        trace transfer- user-agent x-amz";
-    const RENEWED: [&str; 7] = [
-        "attempt",
-        "auth",
-        "cookie",
-        "key",
-        "retry",
-        "signature",
-        "token",
-    ];
-    let headers = headers
-        .iter()
-        .map(|(name, value)| (name.to_ascii_lowercase(), value));
-    let own =
-        headers.filter(|(name, _)| !TRANSPORT.split(' ').any(|start| name.starts_with(start)));
-    own.map(|(name, value)| {
-        redactor().observe_header(&name, value);
-        let is_renewed = RENEWED.iter().any(|word| name.contains(word))
-            || value.parse::<u8>().is_ok()
-            || redactor().text(value) != **value;
-        (name, if is_renewed { "(any)" } else { value })
-    })
-    .collect()
 }
 
 /// Returns a body without its gzip or multipart framing. The framing can differ between equal

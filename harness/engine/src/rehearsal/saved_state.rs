@@ -145,10 +145,8 @@ mod tests {
 
     fn queue(bodies: &[&str]) -> Contents {
         let bodies = bodies.iter().map(|body| Some((*body).to_owned()));
-        contents(vec![Store::queue(
-            "dead".to_owned(),
-            bodies.collect::<Vec<_>>(),
-        )])
+        let messages = bodies.map(rehearsal_core::state::Record::message);
+        contents(vec![Store::queue("dead".to_owned(), messages)])
     }
 
     #[test]

@@ -128,7 +128,7 @@ impl Lease for Queue {
             .filter(|message| message.state != State::Deleted);
         let store = Store::queue(
             format!("{dependency}/lines"),
-            left.map(|message| Some(message.body.clone())),
+            left.map(|message| rehearsal_core::state::Record::message(Some(message.body.clone()))),
         );
         Box::pin(async { Ok(vec![store]) })
     }

@@ -16,6 +16,7 @@ use super::counts::{Counts, LifetimeTotals};
 use super::fifo::{Fifo, Sent};
 use super::message::{Message, MessageState};
 use super::outcome::{Deletion, Delivery, VisibilityError};
+use crate::content::Content;
 use crate::receipt::Receipt;
 use crate::settings::Settings;
 use crate::time::Timestamp;
@@ -129,11 +130,8 @@ impl Queue {
     }
 
     /// Returns the body of every message, oldest first.
-    pub(crate) fn bodies(&self) -> Vec<String> {
-        let messages = self.messages.values();
-        messages
-            .map(|message| message.content.body.clone())
-            .collect()
+    pub(crate) fn contents(&self) -> impl Iterator<Item = &Content> {
+        self.messages.values().map(|message| &*message.content)
     }
 
     pub(super) fn in_flight(&self) -> usize {

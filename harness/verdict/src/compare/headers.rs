@@ -1,4 +1,4 @@
-//! Compares the headers of requests. Only those count on which all fault-free runs agree, and a test may have more.
+//! Compares the headers of requests and queue messages. Only those count on which all fault-free runs agree, and a test may have more.
 
 use std::collections::{BTreeMap, BTreeSet};
 

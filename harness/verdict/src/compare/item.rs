@@ -24,7 +24,7 @@ const MIN_RANDOM_LEN: usize = 16;
 const LIFETIME: &str = "expires_in_days";
 const DAY: u64 = 86_400;
 
-/// The field of a request that holds its headers.
+/// The field of a request or a queue message that holds its headers.
 pub(super) const HEADERS: &str = "headers";
 
 /// The leaf that marks a tombstone.
@@ -145,7 +145,7 @@ pub struct State {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub(super) expiring: Vec<Item>,
-    /// The method, the path and the headers of each request. Its other values are among `items`.
+    /// The key and the headers of each request and queue message. Its other values are among `items`.
     #[serde(
         with = "interned::each",
         default,
@@ -233,7 +233,7 @@ impl State {
             });
             for record in store.records {
                 let mut item = Item::new(&id, &record);
-                if id.kind == StoreKind::Requests {
+                if matches!(id.kind, StoreKind::Requests | StoreKind::Queue) {
                     state.headers.extend(item.take_headers());
                 }
                 match record.expires_in {
@@ -323,7 +323,7 @@ impl Item {
         }
     }
 
-    /// Moves the headers of a request to an item with the same key.
+    /// Moves the headers to an item with the same key.
     fn take_headers(&mut self) -> Option<Self> {
         let headers = self
             .leaves
