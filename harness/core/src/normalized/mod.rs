@@ -79,6 +79,30 @@ impl NormalizedCall {
         }
     }
 
+    /// Returns whether the call sends to the subscribers of a channel, in Redis or in PostgreSQL.
+    pub fn publishes(&self) -> bool {
+        let mut statements = self.facts.statements().iter();
+        self.is_broadcast()
+            || self.is_statement("notify")
+            || matches!(self.signature, Signature::Statements(_))
+                && statements.any(|facts| facts.first_selected.as_deref() == Some("pg_notify"))
+    }
+
+    /// Returns whether the call subscribes to a channel.
+    pub fn subscribes(&self) -> bool {
+        let Signature::Commands(commands) = &self.signature else {
+            return self.is_statement("listen");
+        };
+        let mut names = commands.iter().filter_map(|one| one.split(' ').next());
+        names.any(|name| matches!(name, "SUBSCRIBE" | "PSUBSCRIBE" | "SSUBSCRIBE"))
+    }
+
+    /// Returns whether one of the call's statements begins with `keyword`.
+    fn is_statement(&self, keyword: &str) -> bool {
+        matches!(&self.signature, Signature::Statements(sql)
+            if sql.split("; ").any(|statement| statement.split(' ').next() == Some(keyword)))
+    }
+
     /// Returns whether the call only publishes to channels, which stores nothing. Celery does that
     /// every two seconds.
     pub fn is_broadcast(&self) -> bool {

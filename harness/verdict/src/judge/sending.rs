@@ -1,6 +1,6 @@
 //! Judges what a job sends through a medium that promises no more than one delivery or another.
 //!
-//! A broadcast leaves no state, and must occur at least once. A queue delivers at least once, so its consumers
+//! A broadcast leaves no state, and must occur at least once with the content on which the fault-free runs agree. A queue delivers at least once, so its consumers
 //! must expect an identical copy.
 
 use std::collections::BTreeSet;
@@ -18,37 +18,33 @@ use crate::model::point::TestCase;
 /// Returns the broadcasts of the fault-free run that are not among `calls`. Those to which the system subscribes
 /// itself only wake it up, and the effects of that are compared.
 pub(super) fn unsent_broadcasts(judge: &Judge<'_>, calls: &[AnsweredCall]) -> Vec<Difference> {
-    let usual = &judge.workload.runs[0].calls;
     let is_subscribed = |sent: &NormalizedCall| {
         let mut startup = judge.behavior.baseline.startup.iter();
-        startup.any(|own| own.call.dependency == sent.dependency && is_subscription(&own.call))
+        startup.any(|own| own.call.dependency == sent.dependency && own.call.subscribes())
     };
-    let count = |calls: &[AnsweredCall], sent: &NormalizedCall| {
-        let same = calls
-            .iter()
-            .filter(|answered| *answered.call.normalized == *sent && !answered.is_in_transaction);
-        same.map(|answered| answered.call.values[1])
-            .collect::<BTreeSet<_>>()
-            .len()
+    let is_missing = |sent: &&NormalizedCall| {
+        let contents = |calls: &[AnsweredCall], digest: usize| -> BTreeSet<u64> {
+            let same = calls.iter().filter(|answered| {
+                *answered.call.normalized == **sent && !answered.is_in_transaction
+            });
+            same.map(|answered| answered.call.values[digest]).collect()
+        };
+        let usual = |run: usize, digest| contents(&judge.workload.runs[run].calls, digest);
+        // With several messages, the content can depend on their order.
+        let lacks_content = judge.workload.load.messages == 1
+            && [0, 1].into_iter().any(|digest| {
+                !(&usual(0, digest) & &usual(1, digest)).is_subset(&contents(calls, digest))
+            });
+        lacks_content || contents(calls, 1).len() < usual(0, 1).len()
     };
     let sent = judge.flow.calls.iter().map(|own| &own.call);
     let sent: BTreeSet<_> = sent
-        .filter(|call| is_broadcast(call) && !is_subscribed(call))
+        .filter(|call| call.publishes() && !is_subscribed(call))
         .collect();
     sent.into_iter()
-        .filter(|sent| count(calls, sent) < count(usual, sent))
+        .filter(is_missing)
         .map(Difference::unsent)
         .collect()
-}
-
-fn is_broadcast(call: &NormalizedCall) -> bool {
-    let text = call.to_string();
-    call.is_broadcast() || text.starts_with("notify ") || text.starts_with("select pg_notify")
-}
-
-fn is_subscription(call: &NormalizedCall) -> bool {
-    let text = call.to_string();
-    text.contains("SUBSCRIBE") || text.starts_with("listen ")
 }
 
 /// Returns how many identical copies of a message the faults of the test excuse. No sender can prevent one if it
