@@ -1,5 +1,6 @@
 //! Fails a call, after which the job can still succeed.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,6 +11,7 @@ use rehearsal_engine::fault::{Effect, ScriptedReply};
 use rehearsal_manifest::protocol::Protocol;
 use rehearsal_verdict::model::point::TestCase;
 use rehearsal_verdict::recording::test::Injected;
+use rehearsal_verdict::timing::activity::BLOCKED;
 use rehearsal_verdict::timing::finish::{MAX_CLIENT_TIMEOUT, TICK};
 
 use super::{Completed, FaultPhase, Injector, Triggered};
@@ -94,7 +96,7 @@ impl Injector for Hang {
         triggered: &Triggered<'_>,
         injected: &mut Injected,
     ) -> Completed {
-        injected.endless_wait = wait_for_timeout(phase, triggered.fault, &triggered.hit).await;
+        injected.endless_wait = wait_for_timeout(phase, triggered).await;
         Ok(None)
     }
 }
@@ -171,18 +173,26 @@ async fn wait_until_given_up(
 }
 
 /// Waits until the caller gives up on a held call. Returns how long it has waited if it does not.
-async fn wait_for_timeout(phase: &FaultPhase<'_>, fault: FaultId, hit: &Hit) -> Option<Duration> {
+async fn wait_for_timeout(phase: &FaultPhase<'_>, triggered: &Triggered<'_>) -> Option<Duration> {
+    let Triggered {
+        part, fault, hit, ..
+    } = triggered;
+    let held = &part.site.crash_point()?.call;
     let deployment = phase.deployment;
     let limit = deployment.manifest().limits.idle;
+    // A process that stops polling runs one job at a time. Its next poll then shows that this job is over.
+    let has_stopped_polling = Cell::new(false);
     let has_given_up = || {
-        deployment
-            .rehearsal()
-            .open_calls()
-            .iter()
-            .all(|call| call.id != hit.call)
+        deployment.activity(|activity| {
+            !activity.is_open(hit.call)
+                || activity.has_left(hit, held)
+                || has_stopped_polling.get() && activity.has_asked_for_more(hit)
+        })
     };
     deployment.abandon(hit.call);
     let waited = async {
+        deployment.pass(phase.poll_interval + BLOCKED).await;
+        has_stopped_polling.set(!deployment.activity(|activity| activity.has_asked_for_more(hit)));
         if !deployment
             .skip_until(MAX_CLIENT_TIMEOUT.max(limit), phase.pace, || false)
             .await
@@ -201,6 +211,6 @@ async fn wait_for_timeout(phase: &FaultPhase<'_>, fault: FaultId, hit: &Hit) -> 
         () = given_up => {}
     }
     let endless_wait = (!has_given_up()).then(|| deployment.now() - hit.at);
-    deployment.rehearsal().disarm(fault);
+    deployment.rehearsal().disarm(*fault);
     endless_wait
 }

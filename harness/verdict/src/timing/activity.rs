@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use rehearsal_core::evidence::{AnsweredCall, Moment, SurveyedCall};
+use rehearsal_core::evidence::{AnsweredCall, Hit, Moment, SurveyedCall};
 use rehearsal_core::ids::{CallId, Incarnation, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::Manifest;
@@ -257,6 +257,38 @@ impl Activity<'_> {
             || self.now - *last > self.manifest.limits.observe
             || !self.calls.running.contains_key(caller)
             || self.calls.after(*first).any(moves_on)
+    }
+
+    /// Returns whether the job whose call `held` has no reply since `hit` has gone on without it, although its
+    /// connection is still open. It has then tried again, or has given its only message back.
+    pub fn has_left(&self, hit: &Hit, held: &NormalizedCall) -> bool {
+        let own = || self.calls.by(&hit.incarnation);
+        let earlier = own().filter(|call| call.answered <= hit.at);
+        let (received, settled) = earlier.fold((0, 0), |(received, settled), call| {
+            (received + call.received, settled + call.settled)
+        });
+        // After another delivery, a call may belong to another thread. So may one that follows at once.
+        let later = own().filter(|call| call.answered > hit.at);
+        let mut later = later.take_while(|call| call.received == 0);
+        received <= settled + 1
+            && later.any(|answered| {
+                let is_retry = held.covers(&answered.call.normalized)
+                    && answered.call.values[0] == hit.values[0];
+                answered.call.began > hit.at + BLOCKED && (is_retry || answered.settled > 0)
+            })
+    }
+
+    /// Returns whether the process of `hit` has asked for another message since then.
+    pub fn has_asked_for_more(&self, hit: &Hit) -> bool {
+        let own = || self.calls.by(&hit.incarnation);
+        let Some(delivery) = own().find(|call| call.received > 0) else {
+            return false;
+        };
+        let later = own().filter(|call| call.answered > hit.at);
+        let mut calls = later.map(|answered| &answered.call).chain(&self.calls.open);
+        calls.any(|call| {
+            call.incarnation == hit.incarnation && call.normalized == delivery.call.normalized
+        })
     }
 
     /// Returns whether `process` has settled a message since it received the one that it had at `held`.
