@@ -138,7 +138,7 @@ impl Injector for Reordered {
     }
 }
 
-/// Submits the second message of a race as soon as the first waits for its delay. If it came only
+/// Submits the second message of a race as soon as the first waits for its delay, or sleeps in its job. If it came only
 /// during the hold, its job would be due long after that (`java-delayed-task`).
 async fn submit_delayed_rival(
     phase: &FaultPhase<'_>,
@@ -163,7 +163,10 @@ async fn submit_delayed_rival(
         })
         .await;
     let first_enqueued = deployment.activity(|activity| activity.latest());
-    if !deployment.pending().await?.iter().any(is_only_delayed) || is_held() {
+    let is_waiting = |reason: &Reason| {
+        is_only_delayed(reason) || matches!(reason, Reason::Queue { in_flight: 1.., .. })
+    };
+    if !deployment.pending().await?.iter().any(is_waiting) || is_held() {
         return Ok(None);
     }
     let rejection = deployment.submit(2).await?;
