@@ -361,7 +361,7 @@ fn is_external(item: &Item) -> bool {
 
 /// Returns whether the name in an address suggests a record of the attempts, and not of the work.
 /// Ignoring business data hides a bug, so the list has only words with little other use.
-pub(crate) fn looks_like_bookkeeping(address: &str) -> bool {
+fn looks_like_bookkeeping(address: &str) -> bool {
     const WORDS: &str = "attempt attempts audit cache error errors heartbeat heartbeats hostname \
         log logs metrics pid retries retry stats temp tmp trace traceback tries worker";
     let mut words = address.split(|c: char| !c.is_alphanumeric());

@@ -21,7 +21,6 @@ mod pattern;
 pub(crate) use self::blend::{Deviation, DeviationKind, References};
 #[cfg(test)]
 pub(crate) use self::difference::Content;
-pub(crate) use self::difference::looks_like_bookkeeping;
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
 pub use self::difference::{describe_all, ignore_hint, ignore_line};
 pub use self::expected::Comparison;

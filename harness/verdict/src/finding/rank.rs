@@ -7,7 +7,7 @@ use rehearsal_core::normalized::Verb;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::sample::action_of;
 
-use crate::compare::{DifferenceKind, Extra, looks_like_bookkeeping};
+use crate::compare::{DifferenceKind, Extra};
 use crate::judge::damage::Window;
 use crate::model::flow::{Flow, table_of};
 
@@ -23,7 +23,6 @@ pub(super) enum Rank {
     Other,
     /// A record that is left over, which is mostly a sign of other damage.
     Leftover,
-    Bookkeeping,
     /// A table to which many actions only append.
     Log,
     /// A library's own keys, such as the results that it stores.
@@ -55,7 +54,6 @@ impl Rank {
             _ if table_of(difference).is_some_and(|table| logs.contains(table.as_str())) => {
                 Self::Log
             }
-            _ if looks_like_bookkeeping(&state) => Self::Bookkeeping,
             _ if is_leftover => Self::Leftover,
             StoreKind::Table => Self::Rows,
             _ => Self::Other,
