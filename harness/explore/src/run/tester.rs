@@ -34,6 +34,9 @@ use crate::system::file_logs::Subject;
 /// this multiple of the time in which it computes.
 const SPARE_PER_CORE: usize = 4;
 
+/// Damage that depends on timing gets this many runs to show again.
+const MAX_CONFIRMATIONS: usize = 4;
+
 /// A test that has finished.
 pub(crate) struct Tested {
     pub(crate) recorded: RecordedTest,
@@ -306,7 +309,13 @@ impl Tester {
             }
             let may_leap = could_leap && self.has_no_sweeper(slot);
             let began = now();
-            let careful = self.rerun(test, may_leap, slot);
+            let mut careful = self.rerun(test, may_leap, slot);
+            for _ in 1..MAX_CONFIRMATIONS {
+                if !may_be_rare(&outcome, shortcut, &careful) {
+                    break;
+                }
+                careful = self.rerun(test, may_leap, slot);
+            }
             context
                 .timings
                 .add_confirmation(test.to_string(), now() - began);
@@ -494,6 +503,17 @@ impl Tester {
         }
         unreachable!("the last attempt returns")
     }
+}
+
+/// Returns whether the damage of a `fast` run may have come by chance. A `careful` run that was right without any long
+/// wait shows that no leap has caused it.
+fn may_be_rare(fast: &Outcome, shortcut: Shortcut, careful: &Attempted) -> bool {
+    let run = careful.attempt.run.as_ref().ok();
+    let observed = run.and_then(|run| run.observed.as_ref().ok());
+    fast.mark.is_failure()
+        && shortcut != Shortcut::Decisive
+        && careful.outcome.mark == Mark::Survived
+        && observed.is_some_and(|observed| observed.was_right_at_first)
 }
 
 /// Makes the two fault-free runs that submit all messages of `load` at once.
