@@ -1,14 +1,17 @@
 //! Finds the differences from the fault-free runs that the fault of a test permits.
 
 use rehearsal_core::call::ReplyKind;
+use std::collections::BTreeSet;
+
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_core::normalized::NormalizedCall;
 
+use crate::behavior::workload::Workload;
 use crate::compare::{Comparison, Difference, DifferenceKind, State};
 use crate::judge::classify::{drop_repeats, keep_only_duplicates};
 use crate::judge::doomed::{Doomed, Writes};
 use crate::judge::expiring::ExpiringKeys;
-use crate::judge::fates::{SetAside, messages_in, set_aside};
+use crate::judge::fates::{SetAside, caught_in_doubt, messages_in, set_aside};
 use crate::judge::retry_traces::RetryTraces;
 use crate::judge::sending::{drop_copies, unavoidable_copies, unsent_broadcasts};
 use crate::judge::test::{Course, Judge};
@@ -26,6 +29,8 @@ pub(crate) struct Allowances<'a> {
     /// Whether the work of the messages that are set aside may be missing. That holds at first, because more
     /// waiting would not bring it. The judge then checks whether the fault permits it.
     pub(crate) excuses_set_aside: bool,
+    /// How many good messages are set aside because a poison message has left their requests in doubt.
+    pub(crate) in_doubt: usize,
     /// The number of the follow-up message, once it is submitted. No fault has made it impossible.
     follow_up: Option<u32>,
     /// The requests that may be repeated, each once.
@@ -48,6 +53,16 @@ pub(crate) struct Allowances<'a> {
 }
 
 impl Allowances<'_> {
+    /// Returns the work in `state` that the possible messages of `workload` still owe.
+    pub(super) fn owed(&self, workload: &Workload, state: &State) -> Vec<Difference> {
+        let mut owed = workload.owed(state);
+        let messages: BTreeSet<u32> = owed.iter().flat_map(messages_in).collect();
+        if self.in_doubt >= messages.len().max(1) {
+            owed.clear();
+        }
+        owed
+    }
+
     /// Removes the allowed differences from `comparison`. Returns the traces of a retry among them.
     /// Those are allowed for a doomed job only if it has recorded its failure.
     pub(crate) fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
@@ -129,12 +144,15 @@ pub(super) fn collect<'a>(
     let race = judge
         .test
         .and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
+    let set_aside = set_aside(judge, state, circumstances);
+    let others = set_aside.as_ref().map_or(0, |all| all.count - 1);
     Allowances {
+        in_doubt: caught_in_doubt(judge, calls).min(others),
         expiring: ExpiringKeys {
             flow: judge.flow,
             horizon: horizon(judge.manifest()),
         },
-        set_aside: set_aside(judge, state, circumstances),
+        set_aside,
         excuses_set_aside: true,
         follow_up: circumstances
             .followed_up

@@ -3,9 +3,12 @@
 //! A fault makes some messages *impossible*. Only those may be set aside or fail, and so may a message whose
 //! request has an unknown outcome. Every other message must be done.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex::Regex;
+use rehearsal_core::evidence::AnsweredCall;
+use rehearsal_core::ids::Incarnation;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::{plural, short_list};
 use rehearsal_manifest::Template;
@@ -16,6 +19,7 @@ use crate::judge::standing::Standing;
 use crate::judge::test::Judge;
 use crate::model::fate::Fate;
 use crate::model::fault_kind::FaultKind;
+use crate::model::flow::CallKind;
 use crate::model::mark::Mark;
 use crate::model::outcome::ReasonId;
 use crate::model::point::TestCase;
@@ -26,7 +30,7 @@ static KEY: LazyLock<Regex> =
 
 /// The messages that a system has set aside.
 pub struct SetAside {
-    count: usize,
+    pub(super) count: usize,
     /// Says where one of them is, as in "M1 ended as `quarantined`".
     pub(super) place: String,
     /// Whether a queue has them, which tells no client.
@@ -107,6 +111,38 @@ fn permitted(judge: &Judge<'_>, test: &TestCase) -> usize {
     messages * calls.filter(|call| call.kind.is_delivery()).count().max(1)
 }
 
+/// Returns how many good messages a poison message has caught with a request whose outcome is unknown. Each has got
+/// as far as the last effect before that request, in a process that was then killed.
+pub(super) fn caught_in_doubt(judge: &Judge<'_>, calls: &[AnsweredCall]) -> usize {
+    let Some(test) = judge.test.filter(|test| test.fault == FaultKind::Poison) else {
+        return 0;
+    };
+    let effects = judge.flow.effects(test.site.owner());
+    let mut kinds = effects.iter().map(|call| call.kind);
+    let Some(request @ 1..) = kinds.position(|kind| kind == CallKind::Request) else {
+        return 0;
+    };
+    let before = effects[request - 1];
+    let is_own_write = before.kind == CallKind::Write && !judge.flow.is_library_call(before);
+    let index = request - usize::from(is_own_write);
+    let first = effects[index];
+    let poisoned = usize::from(judge.flow.position(test) > Some(index));
+    let mut processes: BTreeMap<&Incarnation, [usize; 3]> = BTreeMap::new();
+    for answered in calls {
+        let [received, begun, settled] = processes.entry(&answered.call.incarnation).or_default();
+        *received += answered.received;
+        *begun += usize::from(first.call.covers(&answered.call.normalized));
+        *settled += answered.settled;
+    }
+    // One of the messages that a killed process has left is the poison message, which may have begun too.
+    let counts = processes.into_values().map(|[received, begun, settled]| {
+        let good = received.saturating_sub(1);
+        good.min(begun.saturating_sub(poisoned))
+            .saturating_sub(settled)
+    });
+    counts.sum()
+}
+
 /// Returns whether `standing` has more messages set aside than its fault permits.
 pub(super) fn has_excess(judge: &Judge<'_>, standing: &Standing<'_>) -> bool {
     let set_aside = standing.allowances.set_aside.as_ref().zip(judge.test);
@@ -119,7 +155,8 @@ pub(super) fn has_excess(judge: &Judge<'_>, standing: &Standing<'_>) -> bool {
                 .differences
                 .is_empty()
         };
-        set_aside.count > permitted(judge, test) && (set_aside.is_in_queue || differs())
+        set_aside.count - standing.allowances.in_doubt > permitted(judge, test)
+            && (set_aside.is_in_queue || differs())
     })
 }
 
@@ -142,6 +179,13 @@ fn declared_receives(judge: &Judge<'_>, test: &TestCase) -> Option<usize> {
         Some(number(&policy.attempts)? + 1 + number(&policy.extra_receives).unwrap_or_default())
     });
     limits.collect::<Option<Vec<_>>>()?.into_iter().max()
+}
+
+/// Returns `false` for another value in a record that all messages share, such as the state of a circuit breaker.
+fn is_work_of_message(difference: &Difference) -> bool {
+    difference.direction() == Direction::TooLittle
+        || difference.content.is_new
+        || !messages_in(difference).is_empty()
 }
 
 /// Adds the fates that are wrong to `assessment`. Returns the records that still call a dead letter pending.
@@ -187,9 +231,7 @@ pub(super) fn assess(
             let reason = format!("{place}, although a later attempt could have succeeded");
             assessment.add_set_aside(ReasonId::SetAside, reason);
         }
-        None if standing.settled.is_idle()
-            && !standing.workload.owed(&standing.settled.state).is_empty() =>
-        {
+        None if standing.settled.is_idle() && standing.owed().iter().any(is_work_of_message) => {
             let reason = "the work of a message without a fault is missing";
             assessment.add(Mark::Lost, ReasonId::SharedFate, reason);
         }
@@ -269,7 +311,7 @@ pub(super) fn of_messages(
         None => Fate::Done,
     };
     let has_nameless_damage = || {
-        let owed = standing.workload.owed(&settled.state);
+        let owed = standing.owed();
         load.victim.is_none() && owners.iter().any(Vec::is_empty)
             || owed.iter().any(|owed| messages_in(owed).is_empty())
     };

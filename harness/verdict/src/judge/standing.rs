@@ -52,6 +52,11 @@ impl<'a> Standing<'a> {
             .get_or_init(|| self.compare_after(&self.settled.state, &self.settled.waits))
     }
 
+    /// Returns the work that the possible messages still owe.
+    pub(super) fn owed(&self) -> Vec<Difference> {
+        self.allowances.owed(self.workload, &self.settled.state)
+    }
+
     /// Also accepts the `alternative` state.
     pub(super) fn accept(&mut self, alternative: &'a Expected) {
         self.alternative = Some(alternative);
@@ -142,7 +147,7 @@ impl<'a> Standing<'a> {
         }
         comparison.expiry.take_if(|_| self.only_holds_calls);
         self.allowances.apply(&mut comparison);
-        add_missing(&mut comparison, self.workload.owed(state));
+        add_missing(&mut comparison, self.allowances.owed(self.workload, state));
         comparison
     }
 
