@@ -457,6 +457,16 @@ impl Rehearsal {
         moved.map_err(RehearsalError::Files)
     }
 
+    /// Gives another `kind` to a message that has not been submitted.
+    ///
+    /// # Errors
+    /// If the content of that kind cannot be read.
+    pub fn change_kind(&self, name: MessageName, kind: &str) -> Result<(), RehearsalError> {
+        let kind = kind.to_owned();
+        self.contents
+            .declare(&self.coordinator, &plan::PlannedMessage { name, kind })
+    }
+
     /// Applies the part of the plan in which two tests on the same processes can differ.
     async fn begin_test(&mut self, plan: &Plan) -> Result<(), RehearsalError> {
         self.coordinator

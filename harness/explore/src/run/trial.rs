@@ -320,18 +320,17 @@ impl<'a> Trial<'a> {
         }
         let mut problems = assessment.describe();
         problems.extend(differences.iter().map(ToString::to_string));
-        let chance = self
-            .judge
-            .second_chance(&differences)
-            .filter(|_| self.inspect.is_none());
+        let chances = self.judge.second_chances(&differences);
         let mut before_chance = None;
-        if let Some((chance, observed)) = chance.zip(observed.as_mut().ok())
+        if let Ok(observed) = &mut observed
+            && !chances.is_empty()
+            && self.inspect.is_none()
             && observed.allows_second_chance()
         {
             before_chance = Some(Recorded::of(&deployment));
             // Without a result, the damage stands as it is.
             let _timer = deployment.begin_part(&self.context.timings, Part::Settle);
-            let second_run = run_again(&self.judge, &deployment, chance, observed).await;
+            let second_run = run_again(&self.judge, &deployment, chances, observed).await;
             observed.second_run = second_run.ok().flatten();
         }
         if let Some((sender, interrupt)) = &self.inspect {

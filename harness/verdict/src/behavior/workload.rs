@@ -307,10 +307,21 @@ impl Workload {
         })
     }
 
-    /// Returns the state after the only message has been submitted again, `interval` later. The interval
-    /// of a workload is always the same.
-    pub(crate) fn after_next_run(&self, interval: Duration) -> Result<&Expected, Unavailable> {
-        let derive = || self.expected_of(self.pair(Purpose::NextRun(interval), &[1, 1]));
+    /// Returns the state after the only message has been submitted again, `interval` later, or after a message of
+    /// the kind `sweeper`. A workload always has the same interval and the same sweeper.
+    pub(crate) fn after_next_run(
+        &self,
+        sweeper: Option<&String>,
+        interval: Duration,
+    ) -> Result<&Expected, Unavailable> {
+        let derive = || {
+            let second = 1 + u32::from(sweeper.is_some());
+            let mut control = self.pair(Purpose::NextRun(interval), &[1, second]);
+            for run in &mut control.runs {
+                run.load.against = sweeper.cloned();
+            }
+            self.expected_of(control)
+        };
         self.next_run.get_or_derive(derive)
     }
 

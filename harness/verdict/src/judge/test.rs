@@ -31,7 +31,7 @@ use crate::model::trace::{Span, Trace};
 use crate::recording::control::{Control, Unavailable};
 use crate::recording::test::{Chance, Circumstances, Observed, Settled, TestRun};
 use crate::timing::finish::WaitEnd;
-use crate::timing::horizon::{Age, DOWNTIME, drop_unawaited_work, horizon};
+use crate::timing::horizon::{Age, DOWNTIME, drop_unawaited_work, has_same_differences, horizon};
 
 /// What the judge needs before it can decide. The caller records that, and asks again.
 #[derive(Debug)]
@@ -431,11 +431,15 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
-    /// Returns how the job runs once more if the test ends with `differences`.
-    pub fn second_chance(&self, differences: &[Difference]) -> Option<Chance> {
+    /// Returns the ways in which the work may get done if the test ends with `differences`.
+    pub fn second_chances(&self, differences: &[Difference]) -> Vec<Chance> {
         let kind = self.workload.load.kind.as_ref();
+        let flows = self.behavior.flows.iter();
+        let periodic =
+            flows.filter_map(|flow| Some((flow, self.behavior.period_of(flow.kind.as_ref())?)));
         let schedule = Schedule {
             period: self.behavior.period_of(kind),
+            sweeper: second_chance::sweeper(self.flow, periodic),
             is_direct: self
                 .manifest()
                 .messages
@@ -444,8 +448,13 @@ impl<'a> Judge<'a> {
             waited: horizon(self.manifest()),
         };
         // The end of a second run would be as hard to tell as that of the first.
-        let test = self.test.filter(|_| !self.workload.has_late_work())?;
-        second_chance::choose(test, self.flow, schedule, differences)
+        let test = self.test.filter(|_| !self.workload.has_late_work());
+        test.map_or_default(|test| second_chance::choose(test, self.flow, schedule, differences))
+    }
+
+    /// Returns whether two states have the same differences from the fault-free runs.
+    pub fn is_equally_wrong(&self, one: &State, other: &State) -> bool {
+        has_same_differences(&self.workload.compare(one), &self.workload.compare(other))
     }
 
     /// Says what the second run of a damaged job has achieved. If a periodic job is still wrong after its
@@ -463,18 +472,33 @@ impl<'a> Judge<'a> {
         else {
             return Ok(None);
         };
-        let Chance::NextRun { period, interval } = run.chance else {
-            let mut remaining = self.workload.compare(&run.state);
+        let remaining = |mut remaining: Comparison| {
             recovered.allowances.apply(&mut remaining);
-            return Ok(Some(second_chance::of_redelivery(&remaining.differences)));
+            remaining
         };
-        let Ok(expected) = available(self.workload.after_next_run(interval))? else {
+        let (period, expected) = match &run.chance {
+            Chance::Redelivery => {
+                let remaining = remaining(self.workload.compare(&run.state));
+                return Ok(Some(second_chance::of_redelivery(&remaining.differences)));
+            }
+            Chance::NextRun { period, interval } => {
+                (*period, self.workload.after_next_run(None, *interval))
+            }
+            Chance::Sweep {
+                kind,
+                period,
+                interval,
+            } => (*period, self.workload.after_next_run(Some(kind), *interval)),
+        };
+        let Ok(expected) = available(expected)? else {
             return Ok(None);
         };
-        let mut remaining = expected.compare(&run.state);
-        recovered.allowances.apply(&mut remaining);
+        let remaining = remaining(expected.compare(&run.state));
         if remaining.differences.is_empty() {
             return Ok(Some(SecondChance::RepairedByNextRun(period)));
+        }
+        if matches!(run.chance, Chance::Sweep { .. }) {
+            return Ok(None);
         }
         *comparison = remaining;
         Ok(Some(SecondChance::OutlastsNextRun(period)))
@@ -500,8 +524,9 @@ impl<'a> Judge<'a> {
         course: Course<'_>,
     ) -> Comparison {
         let mut comparison = workload.compare(state);
-        let traces = allowances::collect(self, state, circumstances, course).apply(&mut comparison);
-        allowances::add_missing(&mut comparison, workload.owed(state));
+        let allowances = allowances::collect(self, state, circumstances, course);
+        let traces = allowances.apply(&mut comparison);
+        allowances::add_missing(&mut comparison, allowances.owed(workload, state));
         // Such a record may also be a retry that is due much later.
         comparison.differences.extend(traces);
         if self.only_holds_calls() {

@@ -121,7 +121,7 @@ pub struct Observed {
 }
 
 /// A way in which the job of a damaged test gets to run once more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Chance {
     /// The job is periodic, so this run also happens in production.
@@ -129,6 +129,13 @@ pub enum Chance {
         period: Duration,
         /// The time from the first submission to the second. It is the period, or the horizon if that
         /// is longer, because the test has waited for that.
+        interval: Duration,
+    },
+    /// Another job is periodic, and reads what this one writes. It runs as the second message.
+    Sweep {
+        /// The kind of message of that job.
+        kind: String,
+        period: Duration,
         interval: Duration,
     },
     /// Nothing repeats the job. The run shows what a retry would do.
