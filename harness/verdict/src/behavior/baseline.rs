@@ -465,7 +465,7 @@ fn check_ignored(manifest: &Manifest, state: &State) -> Result<(), JudgeError> {
 }
 
 /// Returns the name that the manifest has for the kind of `load`.
-fn kind_name(manifest: &Manifest, load: &Load) -> String {
+pub(super) fn kind_name(manifest: &Manifest, load: &Load) -> String {
     let only = manifest.messages.kinds.keys().next();
     load.kind
         .as_ref()

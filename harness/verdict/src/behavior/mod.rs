@@ -1,6 +1,7 @@
 //! What a system does without faults: its calls, and the states in which it must end.
 
 pub mod baseline;
+mod error_path;
 pub mod recheck;
 pub mod servers;
 pub mod sweepers;
@@ -198,6 +199,12 @@ impl Behavior {
         }
         coverage.equivalent_kinds.clone_from(&self.equivalent_kinds);
         baseline.record_comparison(manifest, &mut coverage);
+        let workloads = flows.iter().filter_map(|flow| {
+            let mut all = baseline.workloads.values();
+            all.find(|workload| workload.load.kind == flow.kind)
+        });
+        let error_paths = workloads.filter_map(|workload| error_path::find(manifest, workload));
+        coverage.gaps.extend(error_paths);
         let uncompared = uncompared::find(manifest, flows, &coverage);
         coverage.gaps.extend(uncompared);
         let runs = baseline.workloads.values().flat_map(|one| &one.runs);

@@ -103,6 +103,8 @@ pub(crate) struct Column {
     pub(crate) values: BTreeSet<String>,
     /// Whether it had another value before the workload.
     pub(crate) is_replaced: bool,
+    /// Whether it is replaced, or in a new row.
+    pub(crate) is_written: bool,
 }
 
 /// The result of comparing a test's state with the expected state.
@@ -468,6 +470,7 @@ impl Expected {
                     .or_default();
                 column.is_replaced |=
                     initial.is_some_and(|old| old.leaves.get(path) != row.leaves.get(path));
+                column.is_written |= column.is_replaced || initial.is_none();
                 column.values.extend(match pattern {
                     Pattern::Exact(Value::Null) => None,
                     Pattern::Exact(value) => Some(value.to_string()),

@@ -85,6 +85,12 @@ pub enum Gap {
     NotAwaited,
     /// The process consumed a message, but left nothing to compare.
     NoEffect(RoleName),
+    /// The fault-free runs of an action end with a value that reports a failure.
+    ErrorPath {
+        action: Option<String>,
+        /// The column and its value, as in "`feeds.error` = "timeout"".
+        evidence: String,
+    },
     /// The system writes to this server, or may do so, and nothing shows the result.
     NotCompared(String),
     /// Jobs change these files, which have no copy that could be compared.
@@ -164,6 +170,7 @@ impl Gap {
     pub fn label(&self) -> &'static str {
         match self {
             Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
+            Self::ErrorPath { .. } => "error path",
             Self::Unstable(_) => "unstable",
             Self::NotCompared(_) | Self::UncomparedFiles(_) => "not compared",
             Self::MissingFile(_) => "files",
@@ -191,6 +198,14 @@ impl fmt::Display for Gap {
             Self::NoEffect(role) => write!(
                 f,
                 "`{role}` consumed a message but left no observable effect"
+            ),
+            Self::ErrorPath { action, evidence } => write!(
+                f,
+                "even without faults, {} ends with {evidence}, so its main work may be untested; \
+                 check the replies of the stubs",
+                action
+                    .as_ref()
+                    .map_or("the job".to_owned(), |name| format!("`{name}`")),
             ),
             Self::NotCompared(name) => write!(
                 f,
