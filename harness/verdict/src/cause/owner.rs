@@ -117,7 +117,10 @@ fn failed_library_call(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
 
 /// Returns whether `target` fetches a job, or is a library's call before or after all of the job's own.
 pub(super) fn is_around_job(flow: &Flow, target: &FlowCall) -> bool {
-    if target.kind.is_delivery() {
+    // With a prefetched job, the acknowledgment can follow the calls of the job before it.
+    if target.kind.is_delivery()
+        || target.kind == CallKind::Acknowledge && flow.is_library_call(target)
+    {
         return true;
     }
     let calls: Vec<&FlowCall> = flow.calls_of(target.process.as_str()).collect();

@@ -116,7 +116,7 @@ pub(super) fn find(
     }
     if context.is_lost_by_library
         && key.kind != Mark::Duplicated
-        && !own.iter().any(|difference| is_kept_key(difference))
+        && !own.iter().any(|difference| is_kept_key(difference, flows))
     {
         return Some(Warning::Unavoidable);
     }
@@ -151,14 +151,20 @@ pub(super) fn find(
         .find_map(|(applies, warning)| applies.then_some(warning))
 }
 
-/// A lock that stays, or a key that never expires, outlasts the job that a library has lost.
-fn is_kept_key(difference: &Difference) -> bool {
+/// A lock that stays, or a key that never expires, outlasts the job that a library has lost. A queue only shows that job.
+fn is_kept_key(difference: &Difference, flows: &[Flow]) -> bool {
+    let is_queue = |key: &str| {
+        let mut calls = flows.iter().flat_map(|flow| &flow.calls);
+        calls.any(|call| call.kind.is_delivery() && call.call.facts.footprint().contains(key))
+    };
+    let key = difference.content.leaves.get("key");
     difference.store_kind == StoreKind::Keys
         && matches!(
             difference.kind,
             DifferenceKind::Unexpected | DifferenceKind::MissingExpiry
         )
         && difference.extra.is_none()
+        && !key.and_then(|key| key.as_str()).is_some_and(is_queue)
 }
 
 fn is_refused(outcome: &Outcome) -> bool {
