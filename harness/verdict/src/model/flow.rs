@@ -757,6 +757,8 @@ impl Flow {
             FaultKind::Race => return None,
             // A request that has timed out may still arrive.
             FaultKind::Hang => target,
+            // To the second instance, a request that is about to be sent looks like one before a crash.
+            FaultKind::Redelivered if target.kind == CallKind::Request => target,
             _ => *done.last()?,
         };
         // A sender that fails on its way to the next request knows that the previous one has
