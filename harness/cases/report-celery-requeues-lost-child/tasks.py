@@ -21,7 +21,6 @@ app.conf.update(
     task_acks_on_failure=False,
     task_queues=[Queue("celery", queue_arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})],
     task_reject_on_worker_lost=True,
-    worker_enable_remote_control=False,  # Its exclusive queue admits only one worker for each host name.
 )
 
 

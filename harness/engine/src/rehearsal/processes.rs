@@ -981,6 +981,16 @@ impl Processes {
             memory: process.memory,
             ..wiring.render_command(manifest, &incarnation, &process.command, logs)?
         };
+        let libraries = process
+            .consumes
+            .iter()
+            .filter_map(|(broker, _)| coordinator.manifest().dependencies[broker].library());
+        for (name, value) in libraries
+            .clone()
+            .flat_map(|library| library.preset.variables(incarnation.instance))
+        {
+            spec.environment.entry(name.into()).or_insert(value.into());
+        }
         if let Some(pause) = process.every {
             schedule::repeat(&mut spec.program, &mut spec.arguments, pause);
         }
@@ -992,11 +1002,7 @@ impl Processes {
         let member = wiring.member(&*placement);
         let settings = process.container.settings.clone();
         let mut container_settings = self.0.dependencies.attach(&member, &mut spec, settings)?;
-        let mut libraries = process
-            .consumes
-            .iter()
-            .filter_map(|(broker, _)| coordinator.manifest().dependencies[broker].library());
-        if libraries.any(|library| library.preset.has_registry) {
+        if libraries.clone().any(|library| library.preset.has_registry) {
             self.0
                 .dependencies
                 .redirects

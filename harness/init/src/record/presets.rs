@@ -47,14 +47,39 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         }
         added.push(format!("dependencies.{name}.uses: {uses}"));
         added.extend(add_prefix(editor, name, &library));
-        if !library.is_default() || editor.has(&[path[0], path[1], "queues"]) {
+        let others = library.queues_under_other_prefixes(&calls);
+        if !library.is_default() || !others.is_empty() || editor.has(&[path[0], path[1], "queues"])
+        {
             added.extend(library.queues.iter().filter_map(|queue| {
                 let (key, value) = queues::entry(dependency.protocol, queue);
                 queues::insert(editor, name, &key, &value)
             }));
         }
+        added.extend(add_prefixed(editor, name, &others));
     }
     added
+}
+
+/// Declares `queues`, each of which is a prefix and a name.
+fn add_prefixed(
+    editor: &mut Editor,
+    name: &DependencyName,
+    queues: &[(String, String)],
+) -> Vec<String> {
+    let add = |(prefix, queue): &(String, String)| {
+        let (mut key, _) = presets::queue_entry(queue);
+        if editor.has(&["dependencies", name.as_str(), "queues", &key]) {
+            key = presets::queue_entry(&format!("{prefix}-{queue}")).0;
+        }
+        let own_name = (key != *queue).then(|| format!("name: {}, ", yaml_string(queue)));
+        let value = format!(
+            "{{ {}prefix: {} }}",
+            own_name.unwrap_or_default(),
+            yaml_string(prefix)
+        );
+        queues::insert(editor, name, &key, &value)
+    };
+    queues.iter().filter_map(add).collect()
 }
 
 /// Adds the prefix and the queues that `calls` show, but that the `declared` library lacks.
@@ -70,9 +95,11 @@ fn complete(
         seen.as_ref()
             .and_then(|seen| add_prefix(editor, name, seen)),
     );
-    let mut used = seen.as_ref().unwrap_or(declared).queues_in(calls);
+    let library = seen.as_ref().unwrap_or(declared);
+    let mut used = library.queues_in(calls);
+    let others = library.queues_under_other_prefixes(calls);
     let is_new = |queue: &String| !declared.queues.contains(queue);
-    if !used.iter().any(is_new) {
+    if !used.iter().any(is_new) && others.is_empty() {
         return added;
     }
     // The first entry replaces the default queue, which then needs one of its own.
@@ -83,6 +110,7 @@ fn complete(
         let (key, value) = presets::queue_entry(queue);
         queues::insert(editor, name, &key, &value)
     }));
+    added.extend(add_prefixed(editor, name, &others));
     added
 }
 

@@ -166,11 +166,7 @@ pub(super) fn describe_unused(manifest: &Manifest, runs: &[ObservedRun]) -> Opti
         }
         // A preset adds queues, such as one for retries, that a run without faults does not need.
         let queues: Vec<&str> = match dependency.library() {
-            Some(library) => library
-                .queues
-                .iter()
-                .map(|queue| library.alias(queue))
-                .collect(),
+            Some(library) => library.main_queues(),
             None => config.queues().into_iter().map(String::as_str).collect(),
         };
         // Dramatiq's script gets the name of a queue, and builds its keys.

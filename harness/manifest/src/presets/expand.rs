@@ -115,7 +115,8 @@ fn expand_dependency(
         return Ok(found);
     };
     let mut library = library_of(&uses, span)?;
-    if library.transport.default_prefix.is_some() {
+    let has_prefix = library.transport.default_prefix.is_some();
+    if has_prefix {
         library.prefix = take_text(dependency, "prefix");
     }
     let main = main_queues(&library, dependency, plain);
@@ -131,13 +132,37 @@ fn expand_dependency(
             "amqp" => Some(queue.child("name")?.text()?.to_owned()),
             _ => None,
         });
-        library.queues.push(name.clone().unwrap_or(alias.clone()));
-        library.aliases.extend(name.map(|name| (name, alias)));
+        let queue = dependency
+            .child_mut("queues")
+            .and_then(|queues| queues.child_mut(&alias));
+        let prefix = queue
+            .filter(|_| has_prefix)
+            .and_then(|queue| take_text(queue, "prefix"));
+        let owner = match prefix {
+            Some(prefix) => {
+                let other = Library {
+                    queues: Vec::new(),
+                    ..library.under(prefix)
+                };
+                library.prefixed.push_mut(other)
+            }
+            None => &mut library,
+        };
+        owner.queues.push(name.clone().unwrap_or(alias.clone()));
+        owner.aliases.extend(name.map(|name| (name, alias)));
     }
     if library.queues.len() > 1 && library.has_one_queue() {
         let kind = ManifestErrorKind::PresetQueues { preset: uses };
         return Err((span, Box::new(kind)));
     }
+    for owner in std::iter::once(&library).chain(&library.prefixed) {
+        add_queues(dependency, owner, span);
+    }
+    Ok(Some((library, span)))
+}
+
+/// Adds the manifest's queues for each of the library's queues.
+fn add_queues(dependency: &mut Node, library: &Library, span: Span) {
     for queue in &library.queues {
         for ((_, name), mut keys) in library.templates(queue) {
             let written = dependency
@@ -147,7 +172,6 @@ fn expand_dependency(
             add_defaults(dependency, &json!({ "queues": { name: keys } }), span);
         }
     }
-    Ok(Some((library, span)))
 }
 
 /// Returns the entries of `queues` that name one of the library's queues. The others override a

@@ -99,6 +99,9 @@ pub struct Preset {
     /// Whether the preloaded library can read the registered jobs from a worker.
     #[serde(default)]
     pub has_registry: bool,
+    /// The variables for each instance of a worker after the first. `{instance}` stands for its number.
+    #[serde(default)]
+    instance_environment: BTreeMap<String, String>,
     default_queue: String,
     redis: Option<Transport>,
     postgres: Option<Transport>,
@@ -159,6 +162,8 @@ pub struct Library {
     aliases: BTreeMap<String, String>,
     /// The start of its Redis keys, if that is not the default.
     pub prefix: Option<String>,
+    /// The library as each queue with a `prefix` of its own uses it.
+    prefixed: Vec<Library>,
 }
 
 /// Returns the presets that `uses` accepts by name.
@@ -174,10 +179,7 @@ pub fn recognize(protocol: &dyn Protocol, calls: &[&Signature]) -> Option<Librar
     let libraries = libraries.filter_map(|preset| preset.library_for(protocol.key()));
     let renamed = libraries.clone().flat_map(|library| {
         let prefixes = library.prefixes_in(calls).into_iter();
-        prefixes.map(move |prefix| Library {
-            prefix: Some(prefix),
-            ..library.clone()
-        })
+        prefixes.map(move |prefix| library.under(prefix))
     });
     let mut library = libraries
         .chain(renamed)
@@ -281,6 +283,20 @@ impl Preset {
         all.filter_map(|(protocol, transport)| Some((protocol, transport.as_ref()?)))
     }
 
+    /// Returns the variables that a worker gets unless the manifest sets them. The first `instance` is 1.
+    pub fn variables(&self, instance: u32) -> impl Iterator<Item = (&str, String)> {
+        let variables = self
+            .instance_environment
+            .iter()
+            .filter(move |_| instance > 1);
+        variables.map(move |(name, value)| {
+            (
+                name.as_str(),
+                value.replace("{instance}", &instance.to_string()),
+            )
+        })
+    }
+
     /// Says what to do if the library's calls or tables are not those that the preset expects.
     pub fn version_advice(&self) -> String {
         let Self { name, library, .. } = self;
@@ -306,6 +322,7 @@ impl Preset {
             queues: vec![queue.unwrap_or(&self.default_queue).clone()],
             aliases: BTreeMap::new(),
             prefix: None,
+            prefixed: Vec::new(),
         })
     }
 }
@@ -314,6 +331,46 @@ impl Library {
     /// Returns the manifest's name of the library's `queue`.
     pub fn alias<'q>(&'q self, queue: &'q str) -> &'q str {
         self.aliases.get(queue).map_or(queue, String::as_str)
+    }
+
+    /// Returns the manifest's names of the library's queues, without those that the preset adds.
+    pub fn main_queues(&self) -> Vec<&str> {
+        let own = self.queues.iter().map(|queue| self.alias(queue));
+        own.chain(self.prefixed.iter().flat_map(Self::main_queues))
+            .collect()
+    }
+
+    /// Returns the same library with another prefix, which applies to all of its queues.
+    fn under(&self, prefix: String) -> Self {
+        Self {
+            prefix: Some(prefix),
+            aliases: BTreeMap::new(),
+            prefixed: Vec::new(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the prefix and the name of each undeclared queue that `calls` use under another prefix.
+    pub fn queues_under_other_prefixes(&self, calls: &[&Signature]) -> Vec<(String, String)> {
+        let texts = calls.iter().map(ToString::to_string).collect();
+        let mut prefixes = self.prefixes_in(calls);
+        prefixes.extend(self.transport.default_prefix.clone());
+        prefixes.remove(&self.with_prefix(PREFIX));
+        let mut found = Vec::new();
+        for prefix in prefixes {
+            let other = self.under(prefix.clone());
+            if !other.has_sign_in(&texts) {
+                continue;
+            }
+            let is_declared = |queue: &String| {
+                let mut declared = self.prefixed.iter();
+                declared.any(|one| one.prefix == other.prefix && one.queues.contains(queue))
+            };
+            let queues = other.queues_in(calls).into_iter();
+            let queues = queues.filter(|queue| !is_declared(queue));
+            found.extend(queues.map(|queue| (prefix.clone(), queue)));
+        }
+        found
     }
 
     fn with_prefix(&self, text: &str) -> String {
@@ -332,7 +389,8 @@ impl Library {
             let entry = self.with_prefix(entry);
             queues.map(|queue| entry.replace(QUEUE, queue)).collect()
         };
-        entries.flat_map(for_each_queue).collect()
+        let others = self.prefixed.iter().flat_map(Self::bookkeeping);
+        entries.flat_map(for_each_queue).chain(others).collect()
     }
 
     /// Returns how long the library takes by default to run a job again.
@@ -377,6 +435,7 @@ impl Library {
         self.transport.signs.is_empty()
             || self.has_sign_in(&texts)
             || self.queues_in(calls).iter().any(is_own)
+            || self.prefixed.iter().any(|other| other.matches(calls))
     }
 
     fn has_sign_in(&self, calls: &BTreeSet<String>) -> bool {
@@ -388,7 +447,10 @@ impl Library {
     /// Returns the form of a queue's Redis key, such as `{prefix}:{queue}:wait`.
     fn key_template(&self) -> &str {
         let main = &self.transport.queues[QUEUE];
-        let key = ["list", "stream", "sorted_set"].map(|kind| main.get(kind)?.as_str());
+        let key = ["list", "stream", "sorted_set"].map(|kind| {
+            let keys = main.get(kind)?;
+            keys.get(0).unwrap_or(keys).as_str()
+        });
         key.into_iter().flatten().next().unwrap_or(QUEUE)
     }
 
@@ -398,10 +460,23 @@ impl Library {
         let Some((separator, suffix)) = form.and_then(|form| form.split_once(QUEUE)) else {
             return BTreeSet::new();
         };
-        let keys = queue_keys(calls).into_iter();
-        let prefixes = keys.filter_map(|(key, _)| key.strip_suffix(suffix)?.rsplit_once(separator));
-        let prefixes = prefixes.filter(|(prefix, _)| is_literal(prefix));
-        prefixes.map(|(prefix, _)| prefix.to_owned()).collect()
+        let mut prefixes = BTreeSet::new();
+        if separator.is_empty() {
+            // A queue's key does not show where the prefix ends, but the library's other keys do.
+            let signs = self.transport.signs.iter();
+            let texts: BTreeSet<String> = calls.iter().map(ToString::to_string).collect();
+            for (_, rest) in signs.filter_map(|sign| sign.split_once(PREFIX)) {
+                let words = texts.iter().flat_map(|text| text.split(' '));
+                prefixes.extend(words.filter_map(|word| Some(word.split_once(rest)?.0.to_owned())));
+            }
+        } else {
+            let keys = queue_keys(calls).into_iter();
+            let parts =
+                keys.filter_map(|(key, _)| key.strip_suffix(suffix)?.rsplit_once(separator));
+            prefixes.extend(parts.map(|(prefix, _)| prefix.to_owned()));
+        }
+        prefixes.retain(|prefix| is_literal(prefix));
+        prefixes
     }
 
     /// Returns the names of the library's queues that these calls use.
@@ -411,10 +486,14 @@ impl Library {
     pub fn queues_in(&self, calls: &[&Signature]) -> Vec<String> {
         let template = self.with_prefix(self.key_template());
         let (prefix, suffix) = template.split_once(QUEUE).unwrap_or((&template, ""));
+        let is_bare = self
+            .key_template()
+            .trim_start_matches(PREFIX)
+            .starts_with(QUEUE);
         let names = queue_keys(calls).into_iter().filter_map(|(key, role)| {
             let name = key.strip_prefix(prefix)?.strip_suffix(suffix)?;
             let is_word = |c: char| c.is_ascii_alphanumeric() || "-_{}".contains(c);
-            let needed = if prefix.is_empty() {
+            let needed = if is_bare {
                 // Any list would pass for a queue.
                 KeyRole::Awaited
             } else if suffix.is_empty() && !name.chars().all(is_word) {
@@ -439,7 +518,8 @@ impl Library {
                 });
                 let inner = values.filter_map(|value| {
                     let key = value.as_str()?.strip_prefix(prefix)?.strip_suffix(suffix)?;
-                    (key != *name && !prefix.is_empty()).then(|| key.to_owned())
+                    let is_derived = !is_bare || key.starts_with(name);
+                    (key != *name && is_derived).then(|| key.to_owned())
                 });
                 derived.extend(inner);
             }

@@ -193,3 +193,40 @@ fn the_name_of_a_job_can_be_in_the_reply() {
     );
     assert_eq!(name.as_deref(), Some("send-invoice"));
 }
+
+#[test]
+fn a_queue_can_have_its_own_prefix() {
+    let manifest = parse(
+        "protocol: redis, uses: bullmq, queues: { events: {}, bus: { name: events, prefix: Bus } }",
+    );
+    let dependency = &manifest.dependencies[0];
+    let crate::protocol::redis::RedisConfig { queues } = dependency.config.get().unwrap();
+    assert_eq!(queues["events"].key(), "bull:events:wait");
+    assert_eq!(queues["bus-delayed"].key(), "Bus:events:delayed");
+    let library = dependency.library().unwrap();
+    assert_eq!(library.main_queues(), ["events", "bus"]);
+    assert!(library.bookkeeping().contains("Bus:events:*"));
+
+    let calls = commands(&[
+        "EVALSHA bull:events:wait bull:events:meta bull:events:id",
+        "EVALSHA Bus:events:wait Bus:events:meta Bus:events:id",
+        "EVALSHA Bus:mails:wait Bus:mails:meta Bus:mails:id",
+    ]);
+    assert_eq!(
+        library.queues_under_other_prefixes(&Vec::from_iter(&calls)),
+        [("Bus".to_owned(), "mails".to_owned())]
+    );
+}
+
+#[test]
+fn recognizes_celery_with_a_prefix_and_priorities() {
+    let calls = commands(&[
+        "SADD shop:_kombu.binding.mail",
+        "BRPOP shop:mail shop:mail:3 shop:mail:6 shop:mail:9",
+        "EVALSHA shop:unacked_mutex",
+    ]);
+    let library = recognize(REDIS, &Vec::from_iter(&calls)).unwrap();
+    assert_eq!(library.preset.name, "celery");
+    assert_eq!(library.prefix.as_deref(), Some("shop:"));
+    assert_eq!(library.queues, ["mail"]);
+}

@@ -108,10 +108,15 @@ const SCRIPT_COMMANDS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
 const UNLIMITED_COUNT: u32 = 1_000;
 
 impl Command {
+    /// Returns whether the command names a key in which the elements of `queue` wait.
+    pub fn touches_queue(&self, queue: &RedisQueue) -> bool {
+        queue.keys().any(|key| self.touches_key(key))
+    }
+
     /// Returns the maximum number of elements that the command requests from `queue`. Returns
     /// `None` if the command does not receive from `queue`.
     pub fn requested_count(&self, queue: &RedisQueue) -> Option<u32> {
-        let has_queue_key = self.touches_key(queue.key());
+        let has_queue_key = self.touches_queue(queue);
         let is_request = match &queue.kind {
             KeyKind::List { .. } => self.is_receive() || self.is_script(),
             KeyKind::Stream { group, .. } => {

@@ -407,7 +407,7 @@ impl RedisService {
         let key = queue.key().as_bytes();
         let in_flight = self.in_flight(queue).await?;
         match &queue.kind {
-            KeyKind::List { .. } => Ok((self.count(&[b"LLEN", key]).await?, in_flight, 0)),
+            KeyKind::List { .. } => Ok((self.list_length(queue).await?, in_flight, 0)),
             KeyKind::Stream { group, .. } => {
                 let (waiting, pending) = self.group_counts(key, group.as_bytes()).await?;
                 Ok((waiting, pending, 0))
@@ -532,6 +532,23 @@ impl RedisService {
             }
         }
         Ok(total)
+    }
+
+    async fn list_length(&self, queue: &RedisQueue) -> Result<i64, ClientError> {
+        let mut length = self.count(&[b"LLEN", queue.key().as_bytes()]).await?;
+        // Most systems use no priorities, and one command shows that for all of their lists.
+        let others: Vec<&[u8]> = queue.other_lists.iter().map(String::as_bytes).collect();
+        if !others.is_empty()
+            && self
+                .count(&[&[&b"EXISTS"[..]], &others[..]].concat())
+                .await?
+                > 0
+        {
+            for key in others {
+                length += self.count(&[b"LLEN", key]).await?;
+            }
+        }
+        Ok(length)
     }
 
     async fn count(&self, args: &[&[u8]]) -> Result<i64, ClientError> {

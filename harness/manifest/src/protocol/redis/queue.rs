@@ -6,6 +6,8 @@ use super::KeyPattern;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RedisQueue {
     pub kind: KeyKind,
+    /// The further lists of a queue that has one for each priority.
+    pub other_lists: Vec<String>,
     /// The lists, sorted sets or hashes that hold elements while they are in flight.
     pub processing: Vec<KeyPattern>,
     /// The Lua script that returns an element from a live worker to the queue.
@@ -47,6 +49,11 @@ impl RedisQueue {
                 key
             }
         }
+    }
+
+    /// Returns all keys in which elements wait.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.key()).chain(self.other_lists.iter().map(String::as_str))
     }
 
     /// Returns the queue's name on the server. For a stream, the name includes the consumer group,

@@ -8,7 +8,7 @@ use crate::reader::table::Table;
 use crate::reader::value::{one_or_many, read_each, text};
 use crate::sections::selector::read_key;
 use crate::values::key_pattern::KeyPattern;
-use crate::yaml::node::Node;
+use crate::yaml::node::{Node, Value};
 
 pub(super) fn read_redis<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<RedisConfig> {
     let queues = read_queues(cx, table, read_queue)?;
@@ -27,8 +27,11 @@ keys! {
 
     /// With a preset: the library's name of the queue, if it has characters that a key in the manifest cannot.
     NAME("name") { shape: Text, default: Described("the queue's key in the manifest"), example: "mail.urgent" }
-    /// The Redis key of a list. An element counts as received when it is popped or moved.
-    LIST("list") { shape: Text, default: Unset, example: "jobs" }
+    /// With a preset: the start of this queue's keys, if it differs from that of the dependency's other queues.
+    PREFIX("prefix") { shape: Text, default: Described("the dependency's `prefix`"), example: "events" }
+    /// The Redis key of a list, or one key for each priority. An element counts as received when it is popped
+    /// or moved.
+    LIST("list") { shape: AnyOf(&[Text, List(&Text)]), default: Unset, example: "jobs" }
     /// The Redis key of a stream. An entry counts as received when the consumer group reads or
     /// claims it, and as finished after `XACK`.
     STREAM("stream") { shape: Text, default: Unset, example: "events" }
@@ -82,14 +85,14 @@ fn read_queue<'n>(
     names: &[&str],
 ) -> Option<RedisQueue> {
     let table = Table::read(cx, node, RedisQueueKeys::ALL, title)?;
-    // `presets::expand` has removed this key wherever it applies.
+    // `presets::expand` has removed these keys wherever they apply.
     table.reject(
         cx,
-        &[RedisQueueKeys::NAME],
+        &[RedisQueueKeys::NAME, RedisQueueKeys::PREFIX],
         "a queue of the dependency's preset",
     );
     let (kind, node) = table.exactly_one(cx, KINDS)?;
-    let key = text(cx, node, &table.key_path(kind))?.to_owned();
+    let (key, other_lists) = read_queue_keys(cx, node, &table.key_path(kind), kind)?;
     if kind != RedisQueueKeys::STREAM {
         table.reject(cx, &[RedisQueueKeys::GROUP], "a `stream`");
     }
@@ -134,6 +137,7 @@ fn read_queue<'n>(
     }
     Some(RedisQueue {
         kind,
+        other_lists,
         processing,
         recurring: table
             .text(cx, RedisQueueKeys::RECURRING)?
@@ -143,6 +147,25 @@ fn read_queue<'n>(
         dead_letter,
         unconsumed: !table.flag(cx, RedisQueueKeys::CONSUMED)?,
     })
+}
+
+/// Reads the key of a queue, and the further keys that only a list can have.
+fn read_queue_keys<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    key_path: &str,
+    kind: &str,
+) -> Option<(String, Vec<String>)> {
+    let (first, others) = match &node.value {
+        Value::List(items) if kind == RedisQueueKeys::LIST => items.split_first(),
+        _ => None,
+    }
+    .unwrap_or((node, &[]));
+    let mut read = |node| text(cx, node, key_path).map(str::to_owned);
+    Some((
+        read(first)?,
+        others.iter().map(read).collect::<Option<_>>()?,
+    ))
 }
 
 /// Reads one Redis key pattern or a list of them.

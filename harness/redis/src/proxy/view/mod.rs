@@ -95,7 +95,7 @@ impl QueueView {
             request
                 .commands
                 .iter()
-                .any(|command| command.touches_key(queue.key()))
+                .any(|command| command.touches_queue(queue))
         };
         if self.database.get().is_none() && self.queues.values().any(uses) {
             self.database.get_or_init(|| database);
@@ -315,7 +315,7 @@ impl QueueView {
     /// Returns the queues that are stored in `key`. A stream has one queue per consumer group.
     fn queues_at(&self, key: &[u8]) -> impl Iterator<Item = &RedisQueue> {
         let all = self.queues.values();
-        all.filter(move |queue| queue.key().as_bytes() == key)
+        all.filter(move |queue| queue.keys().any(|own| own.as_bytes() == key))
     }
 
     /// Returns the queues that use `key` as a processing key.
@@ -451,7 +451,7 @@ impl QueueView {
             if let KeyKind::Sorted { claim, .. } = &queue.kind {
                 globs.extend(claim.iter().map(KeyPattern::glob));
             }
-            globs.push(KeyPattern::escape(queue.key()));
+            globs.extend(queue.keys().map(KeyPattern::escape));
             globs.extend(queue.processing.iter().map(KeyPattern::glob));
         }
         globs
@@ -712,7 +712,7 @@ impl QueueView {
         }
         let keys = command.keys();
         let touched = self.queues.iter().find(|(_, queue)| {
-            command.touches_key(queue.key())
+            command.touches_queue(queue)
                 || keys.iter().any(|key| {
                     let text = String::from_utf8_lossy(key);
                     let mut processing = queue.processing.iter();

@@ -19,6 +19,7 @@ pub(super) fn worker(start: u32) -> Caller {
 
 pub(super) fn queue(kind: KeyKind, processing: &[&str]) -> RedisQueue {
     RedisQueue {
+        other_lists: Vec::new(),
         expire: None,
         expires_on_exit: false,
         recurring: None,
