@@ -70,9 +70,11 @@ pub(super) struct DeclaredQueue {
 }
 
 /// The destinations of a message.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Route {
     pub(super) queues: BTreeSet<String>,
+    /// The routing key, which a queue reuses if it dead-letters the message.
+    pub(super) key: String,
     /// An exchange on this route whose behavior the harness cannot predict. Either a plugin defines
     /// its type, or the proxy did not see its declaration.
     pub(super) unknown: Option<String>,
@@ -156,7 +158,10 @@ impl Topology {
             .filter(|(name, _)| name == "CC" || name == "BCC");
         let cc_keys: Vec<String> = cc_keys.map(|(_, key)| text(key)).collect();
         let keys = || cc_keys.iter().map(String::as_str).chain([key]);
-        let mut route = Route::default();
+        let mut route = Route {
+            key: key.to_owned(),
+            ..Route::default()
+        };
         let mut pending = vec![exchange];
         let mut visited = BTreeSet::new();
         while let Some(exchange) = pending.pop() {

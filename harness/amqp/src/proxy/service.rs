@@ -236,10 +236,17 @@ impl Broker {
             for (name, listed) in &self.queues {
                 ready.insert(name.as_str(), client.ready_count(&listed.name).await?);
             }
+            let detours = self.view.queues().detours.clone();
+            let mut detoured = 0;
+            for queue in detours {
+                detoured += client.ready_count(&queue).await?;
+            }
             {
                 let tracked = self.view.queues();
                 let mut state = self.state();
-                let missing = tracked.ready().saturating_sub(ready.values().sum());
+                let missing = tracked
+                    .ready()
+                    .saturating_sub(ready.values().sum::<usize>() + detoured);
                 // The counts are exact in two cases. Either the view did not change during this
                 // count, and no more messages are missing than had already vanished. Or the view
                 // did not change for the whole timeout, so the missing messages are gone.
@@ -253,8 +260,9 @@ impl Broker {
                     let delayed = ready.iter().filter(|(name, _)| {
                         self.is_regular_queue(name) && tracked.is_delay_queue(name)
                     });
-                    state.in_transit =
-                        delayed.map(|(_, count)| count).sum::<usize>() + usize::from(!is_exact);
+                    state.in_transit = delayed.map(|(_, count)| count).sum::<usize>()
+                        + detoured
+                        + usize::from(!is_exact);
                     state.client = Some(client);
                     return Ok((ready[queue], tracked.unacknowledged(queue)));
                 }

@@ -157,6 +157,10 @@ pub(super) struct QueueTracker {
     pub(super) expectations: Expectations,
     /// Whether a message went where the broker may keep it for some time, unseen by the harness.
     has_untracked_delay: bool,
+    /// The delay queues outside the manifest through which messages travel to a queue of the manifest.
+    pub(super) detours: BTreeSet<String>,
+    /// The indexes of the messages that were sent on such a detour.
+    detoured: Vec<usize>,
 }
 
 impl QueueTracker {
@@ -204,6 +208,38 @@ impl QueueTracker {
         listed
     }
 
+    /// If the unlisted `queue` only delays a message, returns the manifest's queues in which the message ends up.
+    /// Celery has a chain of 28 such queues, one for each bit of the delay.
+    fn follow_delay(&mut self, queue: &str, key: &str, message: &AmqpMessage) -> Vec<String> {
+        let expires = get(&message.fields, "expiration").is_some();
+        let mut passed = BTreeSet::new();
+        let mut listed = Vec::new();
+        let mut pending = vec![(queue.to_owned(), key.to_owned())];
+        while let Some((queue, key)) = pending.pop() {
+            if let Some(name) = self.manifest_name(&queue) {
+                listed.push(name);
+                continue;
+            }
+            let has_ttl = self.topology.argument(&queue, "x-message-ttl").is_some();
+            // The broker removes a message's own TTL when it expires.
+            let delays = has_ttl || expires && passed.is_empty();
+            let route = self.topology.dead_letter(&queue, &key, &message.fields);
+            if !delays || route.unknown.is_some() || !passed.insert(queue) {
+                return Vec::new();
+            }
+            pending.extend(
+                route
+                    .queues
+                    .into_iter()
+                    .map(|next| (next, route.key.clone())),
+            );
+        }
+        if !listed.is_empty() {
+            self.detours.append(&mut passed);
+        }
+        listed
+    }
+
     pub(super) fn add(&mut self, queue: String, message: &Arc<AmqpMessage>) -> usize {
         self.record_change();
         self.messages.add(queue, message)
@@ -232,7 +268,11 @@ impl QueueTracker {
         };
         let is_overdue =
             |delivery: &Unacknowledged| self.time.now() - delivery.delivered >= CONSUMER_TIMEOUT;
-        if self.has_untracked_delay || self.listed.iter().any(may_expire) {
+        let is_on_detour = |index: &usize| self.messages[*index].state == MessageState::Fresh;
+        if self.has_untracked_delay
+            || self.detoured.iter().any(is_on_detour)
+            || self.listed.iter().any(may_expire)
+        {
             Some("the delay or TTL of a message")
         } else {
             (self.deliveries.values().any(is_overdue)).then_some("the timeout for acknowledging")
@@ -247,8 +287,20 @@ impl QueueTracker {
     /// Adds a copy of `message` to each queue of `route` that is in the manifest. Returns the
     /// indexes of the copies.
     pub(super) fn publish(&mut self, route: &Route, message: &Arc<AmqpMessage>) -> Vec<usize> {
-        let queues = self.manifest_queues_on(route).into_iter();
-        queues.map(|queue| self.add(queue, message)).collect()
+        let mut direct = route.clone();
+        let mut indexes = Vec::new();
+        for queue in &route.queues {
+            if self.manifest_name(queue).is_none() {
+                for target in self.follow_delay(queue, &route.key, message) {
+                    direct.queues.remove(queue);
+                    indexes.push(self.add(target, message));
+                }
+            }
+        }
+        self.detoured.extend(&indexes);
+        let queues = self.manifest_queues_on(&direct).into_iter();
+        indexes.extend(queues.map(|queue| self.add(queue, message)));
+        indexes
     }
 
     /// Sets whether a message is waiting for its publisher confirm. The tracker normally drops the

@@ -116,7 +116,7 @@ mod tests {
     fn publish(tracker: &mut QueueTracker, queue: &str) -> Arc<AmqpMessage> {
         let route = Route {
             queues: [queue.to_owned()].into(),
-            unknown: None,
+            ..Route::default()
         };
         let message = Arc::new(AmqpMessage::json("{}"));
         tracker.publish(&route, &message);
@@ -136,6 +136,38 @@ mod tests {
             publish(&mut tracker, queue);
             assert_eq!(tracker.running_timer().is_some(), is_running, "{argument}");
         }
+    }
+
+    #[test]
+    fn a_message_in_an_unlisted_delay_queue_waits_for_the_queue_behind_it() {
+        let mut tracker = tracker("jobs", "x-max-length");
+        for (name, next) in [("long", "short"), ("short", "jobs"), ("loop", "loop")] {
+            let arguments = [
+                ("x-message-ttl", "1000"),
+                ("x-dead-letter-exchange", ""),
+                ("x-dead-letter-routing-key", next),
+            ];
+            tracker.topology.apply(TopologyChange::Queue {
+                name: name.to_owned(),
+                passive: false,
+                temporary: false,
+                arguments: arguments
+                    .map(|(name, value)| (name.into(), value.into()))
+                    .into(),
+            });
+        }
+        let message = publish(&mut tracker, "long");
+        assert_eq!(tracker.ready(), 1);
+        assert!(tracker.unlisted.is_empty());
+        assert_eq!(Vec::from_iter(&tracker.detours), ["long", "short"]);
+        assert!(tracker.running_timer().is_some());
+        tracker.deliver("jobs", "jobs", &message, false, &Disconnector::default());
+        assert_eq!(tracker.ready(), 0);
+        assert_eq!(tracker.running_timer(), None);
+
+        publish(&mut tracker, "loop");
+        assert_eq!(tracker.ready(), 0);
+        assert!(tracker.unlisted["loop"]);
     }
 
     #[test]
