@@ -27,7 +27,8 @@ const PCLNTABLE: u64 = 13;
 const FTAB: u64 = 16;
 const FTAB_LEN: u64 = 17;
 const TEXT: u64 = 22;
-const GOFUNC: u64 = 40;
+/// The places at which `gofunc` has been. Go 1.27 has added three fields before it.
+const GOFUNC: Range<u64> = 40..48;
 
 // The fields of `_func`, in bytes. The arrays `pcdata` and `funcdata` follow it.
 const NAME_OFF: u64 = 4;
@@ -107,6 +108,8 @@ pub(crate) struct Tables {
     memory: Image,
     /// The address of `moduledata`.
     module: u64,
+    /// The address of the data that `funcdata` refers to.
+    function_data: u64,
 }
 
 impl Tables {
@@ -114,7 +117,8 @@ impl Tables {
     pub(crate) fn open(thread: i32) -> Option<Self> {
         let program = Image::open(thread, "exe")?;
         let memory = Image::open(thread, "mem")?;
-        let header = program.section(".gopclntab")?.start;
+        let tables = program.section(".gopclntab")?;
+        let header = tables.start;
         memory
             .number(header, 0, 8)
             .filter(|start| *start == HEADER)?;
@@ -128,9 +132,15 @@ impl Tables {
         let index = words
             .iter()
             .position(|word| *word == header.to_le_bytes())?;
+        let module = data.start + 8 * index as u64;
+        let word = |field: u64| memory.number(module, 8 * field, 8);
+        // Since Go 1.26, that data is in the section of the tables, and no field just before it points there.
+        let mut addresses = GOFUNC.filter_map(word);
+        let inside = addresses.find(|address| (header + 1..tables.end).contains(address));
         Some(Self {
+            function_data: inside.or_else(|| word(GOFUNC.start))?,
             memory,
-            module: data.start + 8 * index as u64,
+            module,
         })
     }
 
@@ -186,7 +196,7 @@ impl Tables {
             .filter(|count| *count > PCDATA_INL_TREE_INDEX)?;
         let index = self.value(function, PCDATA + 4 * PCDATA_INL_TREE_INDEX, position)?;
         let tree = self.field(function, PCDATA + 4 * (count + FUNCDATA_INL_TREE))?;
-        self.table(GOFUNC)?
+        self.function_data
             .checked_add(tree + index * INLINED_CALL_LEN)
     }
 
