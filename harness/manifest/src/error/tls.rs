@@ -8,7 +8,7 @@ pub enum TlsOptionError {
     NotEnabled(String),
     #[error("names a certificate authority that did not sign the proxy certificate for `{0}`")]
     WrongAuthority(String),
-    /// The option requires a client certificate, channel binding or GSSAPI. None of these work
+    /// The option requires a client certificate or GSSAPI. Neither works
     /// through a proxy that decrypts the traffic.
     #[error("requires end-to-end encryption, which is not possible through a proxy")]
     EndToEnd,

@@ -35,7 +35,7 @@ pub(crate) enum TlsRequest {
     /// The client trusts the certificates in the file that the parameter names.
     TrustFile,
     /// The client needs a direct connection to the server, which a proxy cannot provide. Examples
-    /// are client certificates and channel binding.
+    /// are client certificates and GSSAPI.
     EndToEnd,
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn parse_tls_request(name: &str, value: &str) -> Option<TlsRequest> {
         | ("sslrootcert", "system") => Some(TlsRequest::Tls),
         ("sslrootcert" | "sslca" | "sslcacerts" | "cacertfile", _) => Some(TlsRequest::TrustFile),
         ("sslcert" | "sslkey" | "sslcertfile" | "sslkeyfile" | "certfile" | "keyfile", _)
-        | ("channelbinding" | "gssencmode", "require") => Some(TlsRequest::EndToEnd),
+        | ("gssencmode", "require") => Some(TlsRequest::EndToEnd),
         _ => None,
     }
 }
@@ -230,14 +230,14 @@ mod tests {
             "x?ssl%2Dmode=require",
             "dbname=x sslmode = require",
             "dbname=x sslmode='require'",
-            "x?channel_binding=require",
+            "x?gssencmode=require",
             "x?sslrootcert=/ca.pem",
         ] {
             assert!(option(text).is_some(), "{text}");
         }
         for text in [
             "x?ssl=false",
-            "x?channel_binding=prefer",
+            "x?channel_binding=require",
             "x?ssl=0",
             "x?sslcert=",
         ] {

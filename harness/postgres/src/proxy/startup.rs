@@ -93,7 +93,10 @@ pub(super) async fn serve(
     let startup = match request {
         Ok(StartupRequest::Session(startup)) => startup,
         Ok(StartupRequest::Cancel { packet, key }) => {
-            return cancel(&context, &keys, &packet, &key).await;
+            let outcome = cancel(&context, &keys, &packet, &key).await;
+            // The client waits for the end of the connection, and over TLS takes an abrupt one for an error.
+            client.shutdown().await;
+            return outcome;
         }
         Err(CloseReason::Client(reason)) => return format!("the client {reason}"),
         Err(CloseReason::Malformed(malformed)) => {
