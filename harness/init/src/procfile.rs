@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::InitError;
 use super::draft::{Draft, Listens, Process, literal, manifest_name};
 use super::flags::split;
+use super::listen::named_port;
 
 const NAME: &str = "Procfile";
 
@@ -49,9 +50,9 @@ fn add(text: &str, draft: &mut Draft) -> Result<(), (usize, InitError)> {
             ..Process::default()
         };
         if name == "web" {
-            process.listens = Some(Listens::Assigned);
-            // With `PORT`, the harness would wait at a port that such a command never opens.
-            if !names_port(command) {
+            let port = named_port(command);
+            process.listens = Some(port.map_or(Listens::Assigned, Listens::Fixed));
+            if port.is_none() {
                 let port = "${port}".to_owned();
                 process.environment.insert("PORT".to_owned(), port);
             }
@@ -62,15 +63,6 @@ fn add(text: &str, draft: &mut Draft) -> Result<(), (usize, InitError)> {
         }
     }
     Ok(())
-}
-
-/// Returns whether `command` has a fixed port, as in `-p 3000` or `--bind 0.0.0.0:8000`.
-fn names_port(command: &str) -> bool {
-    let words: Vec<&str> = command.split([' ', '=']).collect();
-    let is_port = |word: &str| word.parse::<u16>().is_ok();
-    let is_address = |word: &&str| word.rsplit_once(':').is_some_and(|(_, end)| is_port(end));
-    let is_option = |pair: &[&str]| matches!(pair[0], "-p" | "--port") && is_port(pair[1]);
-    !command.contains("PORT") && (words.iter().any(is_address) || words.windows(2).any(is_option))
 }
 
 /// A command is for a shell, whose variables must not be taken for placeholders.
