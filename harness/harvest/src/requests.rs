@@ -125,7 +125,7 @@ pub async fn record_requests(
                         report(Recorded::Saved(&name));
                     }
                 }
-                Work::Write(sample) => store.add_tentative(&sample)?,
+                Work::Possible(sample) => store.add_tentative(&sample)?,
                 Work::None => {}
             }
         }
@@ -217,8 +217,9 @@ impl Upstream {
 /// What a request has led to.
 enum Work {
     Job(Sample),
-    /// A relay may find this write in an outbox minutes later. Only a replay, which skips time, can tell.
-    Write(Sample),
+    /// A thread may still be busy, or a relay may find a write in an outbox minutes later. Only a replay, which
+    /// skips time, can tell.
+    Possible(Sample),
     None,
 }
 
@@ -236,8 +237,10 @@ impl Recorder<'_> {
         let mut sample = self.rehearsal.dump().await?;
         // Skip the calls so far, which do not belong to this request.
         self.seen += self.rehearsal.answered_calls(self.seen).len();
+        let response = self.upstream.forward(&head, body.clone()).await;
+        let is_accepted = response.status().is_success();
         // The client may have given up, but the request has had its effect.
-        let _ = client.send(self.upstream.forward(&head, body.clone()).await);
+        let _ = client.send(response);
         let headers = head
             .headers
             .iter()
@@ -268,9 +271,9 @@ impl Recorder<'_> {
             }
             has_written = true;
         }
-        Ok(match (has_enqueued, has_written) {
+        Ok(match (has_enqueued, has_written || is_accepted) {
             (true, _) => Work::Job(sample),
-            (false, true) => Work::Write(sample),
+            (false, true) => Work::Possible(sample),
             (false, false) => Work::None,
         })
     }

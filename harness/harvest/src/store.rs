@@ -123,15 +123,19 @@ impl Store {
         Ok(())
     }
 
-    /// Removes the sample `name` if it was only saved in case a job follows. Returns whether it was.
+    /// Sets the sample `name` aside if it was only saved in case a job follows. Returns whether it was.
     ///
     /// # Errors
-    /// If its file cannot be removed.
+    /// If its file cannot be moved.
     pub fn withdraw(&mut self, name: &str) -> Result<bool, HarvestError> {
         let is_tentative = self.tentative.remove(name);
         if is_tentative {
             let path = self.path_of(name);
-            fs::remove_file(&path).map_err(HarvestError::at(&path))?;
+            let target = self
+                .directory
+                .join(UNUSED)
+                .join(path.file_name().unwrap_or_default());
+            fs::rename(&path, target).map_err(HarvestError::at(&path))?;
         }
         Ok(is_tentative)
     }

@@ -203,10 +203,8 @@ async fn replay_one(context: &Context, name: String, controls: &FirstControls) -
         .as_ref()
         .ok()
         .map(|runs| flow_of(context, &runs[0]));
-    let has_job = |flow: &Flow| {
-        let mut kinds = flow.calls.iter().map(|call| call.kind);
-        kinds.any(|kind| kind.is_delivery() || kind == CallKind::Enqueue)
-    };
+    let first = rehearsed.as_ref().ok().map(|runs| &runs[0]);
+    let has_job = |flow: &Flow| first.is_some_and(|run| has_job(manifest, flow, run));
     let effects = match (&rehearsed, &flow) {
         (Err(error), _) => Err(error.describe_for_sample()),
         (Ok(runs), Some(flow)) if has_job(flow) => effects(flow, &runs[0], &changed),
@@ -226,6 +224,23 @@ async fn replay_one(context: &Context, name: String, controls: &FirstControls) -
         may_need_stub,
         effects,
         requests,
+    }
+}
+
+/// Returns whether a sample leads to a job. Work after the reply is one too, as in a thread or a goroutine.
+fn has_job(manifest: &Manifest, flow: &Flow, run: &FaultFree) -> bool {
+    let mut kinds = flow.calls.iter().map(|call| call.kind);
+    let mut durable = run.calls.iter().filter(|answered| answered.is_durable);
+    if kinds.any(|kind| kind.is_delivery() || kind == CallKind::Enqueue) {
+        true
+    } else if manifest.queues().next().is_none() {
+        // Without a queue, a request can be the job itself, or the edit with which a job races.
+        durable.next().is_some()
+    } else {
+        durable.any(|answered| {
+            run.accepted
+                .is_some_and(|reply| answered.call.began > reply)
+        })
     }
 }
 
