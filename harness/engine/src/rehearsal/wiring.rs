@@ -141,6 +141,10 @@ impl Wiring {
                 .await;
             proxies.push(proxy);
         }
+        let by_name = manifest.dependencies.keys().zip(&proxies).collect();
+        dependencies
+            .redirects
+            .share_addresses(incarnation.role.as_str(), &by_name);
         let checkpoint =
             Checkpoint::open_at(listen_ip, caller, interceptor, Arc::clone(&gate)).await;
         let checkpoint = checkpoint.map_err(|source| ProcessError::Proxy {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use rehearsal_engine::rehearsal::Sighting;
+use rehearsal_manifest::protocol::can_share_address;
 use rehearsal_manifest::{Editor, Endpoint, Manifest, NewValue, Provide};
 
 use crate::draft::{manifest_name, quoted, usual_name};
@@ -133,11 +134,16 @@ fn add_address(
     let is_own = manifest.processes.iter().any(|(name, process)| {
         name.as_str() == address.host || address.is_local() && process.fixed_port == address.port
     });
-    let mut known = manifest
-        .dependencies
-        .values()
-        .flat_map(|dependency| &dependency.addresses);
-    if is_own || known.any(|endpoint| endpoint.covers(&address)) {
+    let mut known = manifest.dependencies.values().flat_map(|dependency| {
+        dependency
+            .addresses
+            .iter()
+            .map(|known| (dependency.protocol.key(), known))
+    });
+    let is_taken = |(other, known): (&str, &Endpoint)| {
+        known.covers(&address) && !(*known == address && can_share_address(other, protocol))
+    };
+    if is_own || known.any(is_taken) {
         return None;
     }
     if let Some(port) = address
@@ -270,6 +276,21 @@ mod tests {
                 "dependencies.stripe-2: { protocol: http, provide: stub, address: files.stripe.com, routes: [] }",
             ]
         );
+    }
+
+    #[test]
+    fn aws_services_share_an_address() {
+        let sightings = [
+            ("aws:4566", "s3"),
+            ("aws:4566", "sqs"),
+            ("aws:4566", "redis"),
+        ];
+        let added = added(
+            r#"{ queue: { protocol: sqs, provide: embedded, address: "aws:4566", queues: {} } }"#,
+            &sightings,
+        );
+        assert_eq!(added.len(), 1, "{added:?}");
+        assert!(added[0].contains("protocol: s3"), "{added:?}");
     }
 
     #[test]

@@ -8,6 +8,7 @@ use rehearsal_core::redact::may_be_secret;
 use rehearsal_core::url::{decode, match_path};
 use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_proxy::dependency::stub::is_for_sns;
 use rehearsal_proxy::http;
 use rehearsal_proxy::http::HttpRequest;
 
@@ -28,6 +29,7 @@ pub(super) fn missing(
         };
         // For each method and path, the idempotency header of each request.
         let mut requests: BTreeMap<(String, String), Vec<Option<String>>> = BTreeMap::new();
+        let mut has_sns = false;
         for run in runs {
             for recorded in run.calls_to(name) {
                 let Some(request) = recorded.call.request.get::<HttpRequest>() else {
@@ -41,6 +43,10 @@ pub(super) fn missing(
                 if known || ObservedRun::role(recorded).is_none() {
                     continue;
                 }
+                if is_for_sns(request) && request.path == "/" {
+                    has_sns = true;
+                    continue;
+                }
                 let path = pattern(run, &request.path);
                 let method = request.method.to_ascii_uppercase();
                 let headers = requests.entry((method, path)).or_default();
@@ -50,7 +56,9 @@ pub(super) fn missing(
         let elements = requests
             .into_iter()
             .map(|((method, path), headers)| route_yaml(&method, &path, headers));
-        let elements: Vec<String> = elements.collect();
+        // The stub knows the replies of SNS.
+        let sns = has_sns.then(|| "{ on: POST / }".to_owned());
+        let elements: Vec<String> = sns.into_iter().chain(elements).collect();
         if !elements.is_empty() {
             missing.insert(name.clone(), elements);
         }

@@ -29,3 +29,12 @@ pub use self::registry::queue_operation;
 pub use self::registry::{DuplicateProtocol, all, find, is_built_in, register};
 pub use self::spec::{Capability, Protocol, QueueOperation, ReceiveMode, Unsupported};
 pub use self::wording::ProtocolTerms;
+
+/// Returns whether dependencies with these two protocols can have the same address. Each request to AWS
+/// names its service, and `http` stands for all services but SQS and S3.
+pub fn can_share_address(one: &str, other: &str) -> bool {
+    one != other
+        && [one, other]
+            .iter()
+            .all(|key| ["sqs", "s3", "http"].contains(key))
+}

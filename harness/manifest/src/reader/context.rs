@@ -42,6 +42,8 @@ pub(crate) struct Context<'n> {
     pub(crate) queues_without_insert: BTreeSet<String>,
     /// The addresses read so far.
     pub(crate) addresses: BTreeMap<Endpoint, Span>,
+    /// The protocols of the dependencies at each of those addresses.
+    pub(crate) protocols_at: BTreeMap<Endpoint, Vec<&'static str>>,
     /// Whether the manifest has build commands. If so, a missing program is not an error, because
     /// the build may create it.
     pub(crate) has_build: bool,
@@ -116,6 +118,7 @@ impl<'n> Context<'n> {
             used_placeholders: BTreeSet::new(),
             queues_without_insert: BTreeSet::new(),
             addresses: BTreeMap::new(),
+            protocols_at: BTreeMap::new(),
             has_build,
             has_project: true,
             written: String::new(),

@@ -2,6 +2,7 @@
 
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
+use crate::protocol::{Protocol, can_share_address};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
 use crate::reader::value::{one_or_many, read_each, scalar};
@@ -62,13 +63,16 @@ pub(crate) fn read_network<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<N
     })
 }
 
-/// Reads one address or a list. No two keys of a manifest may have the same address.
+/// Reads one address or a list. No two keys of a manifest may have the same address, unless they are
+/// dependencies that [can share it](can_share_address).
 pub(crate) fn read_endpoints<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     key_path: &str,
-    default_port: Option<u16>,
+    protocol: Option<&'static dyn Protocol>,
 ) -> Option<Vec<Endpoint>> {
+    let default_port = protocol.and_then(|protocol| protocol.syntax().port);
+    let protocol = protocol.map_or("", Protocol::key);
     read_each(one_or_many(node), |item| {
         let written = scalar(cx, item, key_path)?;
         let mut endpoint = Endpoint::parse(written);
@@ -82,7 +86,15 @@ pub(crate) fn read_endpoints<'n>(
             let written = written.to_owned();
             return cx.fail(item.span, ManifestErrorKind::Address { written });
         };
-        if let Some(earlier) = cx.addresses.insert(endpoint.clone(), item.span) {
+        let others = cx.protocols_at.entry(endpoint.clone()).or_default();
+        let is_shared = !others.is_empty()
+            && others
+                .iter()
+                .all(|other| can_share_address(other, protocol));
+        others.push(protocol);
+        if let Some(earlier) = cx.addresses.insert(endpoint.clone(), item.span)
+            && !is_shared
+        {
             let address = endpoint.to_string();
             cx.report_conflict(
                 item.span,

@@ -158,6 +158,9 @@ impl<D: Dialect> Connection<D> {
                 }),
                 _ => parsed,
             };
+            if self.context.is_shared {
+                request.headers.push("connection", "close");
+            }
             let call = self.context.new_call(parsed, client.unread());
             let exchanged = self.exchange(call, &request, &mut rest, client, upstream);
             if let Break(end) = exchanged.await {

@@ -75,6 +75,10 @@ impl ListenerControl {
         self.0.requested.send_replace(mode);
     }
 
+    pub(super) fn is_refusing(&self) -> bool {
+        *self.0.applied.borrow() == Mode::Refusing
+    }
+
     /// Resets all current connections. The client sees a reset, and the dependency sees a normal
     /// close.
     pub fn reset_connections(&self) {

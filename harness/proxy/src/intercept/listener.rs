@@ -4,7 +4,8 @@
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use rehearsal_core::ids::{Caller, ConnectionId, DependencyName};
 use rehearsal_process::admission;
@@ -158,6 +159,9 @@ pub struct ConnectionContext {
     /// Cancelled if the connection must end with a reset. In that case, this token is cancelled
     /// before `closing`.
     pub reset: CancellationToken,
+    /// Whether the connection has arrived at an address that several dependencies share. It must end after
+    /// one request, because the next one may be for another dependency.
+    pub is_shared: bool,
 }
 
 impl ConnectionContext {
@@ -226,7 +230,16 @@ pub struct Proxy {
     closing: CancellationToken,
     connections: TaskTracker,
     control: ListenerControl,
+    entrance: Entrance,
+    router: Arc<OnceLock<Router>>,
 }
+
+/// Gives a proxy a connection that was accepted at a shared address.
+#[derive(Clone)]
+pub struct Entrance(Arc<dyn Fn(TcpStream) + Send + Sync>);
+
+/// Chooses the proxy for a connection by the head of its HTTP request.
+type Router = Arc<dyn Fn(&[u8]) -> Entrance + Send + Sync>;
 
 const BACKLOG: u32 = 4096;
 
@@ -246,22 +259,30 @@ impl Proxy {
         // Raise Tokio's limit of 128 connections that can wait for `accept`. With that limit, some
         // clients in a larger burst would have to wait a second and retry.
         socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
-        let control = ListenerControl::default();
-        let proxy = Self {
+        let accept_loop = Arc::new(AcceptLoop {
+            context,
             address: listener.local_addr()?,
-            accepting: CancellationToken::new(),
+            handle: Arc::new(handle),
+            control: ListenerControl::default(),
             closing: CancellationToken::new(),
             connections: TaskTracker::new(),
-            control,
+        });
+        let running = Arc::downgrade(&accept_loop);
+        let enter = move |client: TcpStream| match running.upgrade() {
+            Some(target) if !target.control.is_refusing() => target.spawn_connection(client, true),
+            // It is too late to refuse the connection.
+            _ => _ = Stream::from(client).reset_on_close(),
         };
-        let accept_loop = AcceptLoop {
-            context,
-            address: proxy.address,
-            handle: Arc::new(handle),
-            control: proxy.control.clone(),
-            closing: proxy.closing.clone(),
-            connections: proxy.connections.clone(),
+        let proxy = Self {
+            address: accept_loop.address,
+            accepting: CancellationToken::new(),
+            closing: accept_loop.closing.clone(),
+            connections: accept_loop.connections.clone(),
+            control: accept_loop.control.clone(),
+            entrance: Entrance(Arc::new(enter)),
+            router: Arc::default(),
         };
+        let router = Arc::clone(&proxy.router);
         let accepting = proxy.accepting.clone();
         // The loop is tracked like a connection, so that `drain` cannot return while it may still
         // accept one.
@@ -269,10 +290,21 @@ impl Proxy {
             tokio::select! {
                 biased;
                 () = accepting.cancelled() => {}
-                () = accept_loop.run(listener) => {}
+                () = accept_loop.run(listener, &router) => {}
             }
         });
         Ok(proxy)
+    }
+
+    /// Returns the way in for the connections that another proxy passes on.
+    pub fn entrance(&self) -> Entrance {
+        self.entrance.clone()
+    }
+
+    /// Passes each later connection to the proxy that `choose` returns for the head of its HTTP request. Only
+    /// the first call has an effect.
+    pub fn share(&self, choose: impl Fn(&[u8]) -> Entrance + Send + Sync + 'static) {
+        self.router.get_or_init(|| Arc::new(choose));
     }
 
     /// Returns a handle for refusing or resetting client connections.
@@ -325,18 +357,18 @@ where
     H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
     F: Future<Output = String> + Send + 'static,
 {
-    async fn run(self, mut listener: TcpListener) {
+    async fn run(&self, mut listener: TcpListener, router: &OnceLock<Router>) {
         loop {
             // The request is polled first, so that a stream of new clients cannot delay an outage.
             tokio::select! {
                 biased;
                 () = self.control.wait_for_request(Mode::Refusing) => {
-                    let Some(reopened) = self.refuse(listener).await else { return };
+                    let Some(reopened) = self.refuse(listener, router).await else { return };
                     listener = reopened;
                 }
                 // Ignore a client that disconnected before it was accepted.
                 accepted = admission::accept(&listener) => if let Ok((client, _)) = accepted {
-                    self.spawn_connection(client);
+                    self.admit(client, router);
                 },
             }
         }
@@ -344,9 +376,13 @@ where
 
     /// Refuses connections until asked to accept again. The port stays bound, so that no other
     /// process can take it.
-    async fn refuse(&self, listener: TcpListener) -> Option<TcpListener> {
+    async fn refuse(
+        &self,
+        listener: TcpListener,
+        router: &OnceLock<Router>,
+    ) -> Option<TcpListener> {
         drain(listener.into_std().ok()?, |client| {
-            self.spawn_connection(client);
+            self.admit(client, router);
         })
         .await;
         let bound = loop {
@@ -363,7 +399,19 @@ where
         Some(listener)
     }
 
-    fn spawn_connection(&self, client: TcpStream) {
+    fn admit(&self, client: TcpStream, router: &OnceLock<Router>) {
+        let Some(choose) = router.get().cloned() else {
+            return self.spawn_connection(client, false);
+        };
+        let closing = self.closing.clone();
+        self.connections.spawn(async move {
+            if let Some(Some(head)) = closing.run_until_cancelled(peek_head(&client)).await {
+                choose(&head).0(client);
+            }
+        });
+    }
+
+    fn spawn_connection(&self, client: TcpStream, is_shared: bool) {
         let _ = client.set_nodelay(true);
         let context = &self.context;
         let id = context
@@ -392,6 +440,7 @@ where
             received: client.received(),
             closing: self.closing.child_token(),
             reset: CancellationToken::new(),
+            is_shared,
         };
         let guard = self
             .control
@@ -407,6 +456,33 @@ where
             interceptor.on_event(ProxyEvent::Disconnected(id, &reason));
         });
     }
+}
+
+/// Returns the start of a connection without consuming it, or `None` if the client sends nothing. Waits for the
+/// end of an HTTP request's head, but not for ever.
+async fn peek_head(client: &TcpStream) -> Option<Vec<u8>> {
+    const MAX_LEN: usize = 16 << 10;
+    const MAX_ATTEMPTS: usize = 1000;
+    let mut buffer = vec![0; MAX_LEN];
+    let mut length = 0;
+    for _ in 0..MAX_ATTEMPTS {
+        length = client
+            .peek(&mut buffer)
+            .await
+            .ok()
+            .filter(|length| *length > 0)?;
+        let end = buffer[..length]
+            .windows(4)
+            .position(|bytes| bytes == b"\r\n\r\n");
+        if end.is_some() || length == MAX_LEN || !buffer[0].is_ascii_uppercase() {
+            length = end.unwrap_or(length);
+            break;
+        }
+        // A socket with unread bytes is always ready, so nothing signals that more have arrived.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    buffer.truncate(length);
+    Some(buffer)
 }
 
 /// Binds a port without listening on it.

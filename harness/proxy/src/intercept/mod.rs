@@ -28,7 +28,7 @@ pub use crate::call::{Call, Reply, Request};
 pub use control::ListenerControl;
 pub use gate::Gate;
 pub use interceptor::{CloseMode, Interceptor, ProxyEvent, ReplyAction, RequestAction};
-pub use listener::{ConnectionContext, Proxy, ProxyContext};
+pub use listener::{ConnectionContext, Entrance, Proxy, ProxyContext};
 pub use passthrough::Passthrough;
 pub use recorder::{Recorded, Recorder};
 pub use rehearsal_core::call::{Extent, Side};

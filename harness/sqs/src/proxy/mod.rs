@@ -181,8 +181,8 @@ impl SqsDialect {
         let name = service.name();
         let protocol = if name == "S3" { "s3" } else { "http" };
         self.context.report_refusal(&format_args!(
-            "{service}; add a dependency with `protocol: {protocol}` and another address, and make \
-             that the endpoint of the {name} client"
+            "{service}; run `rehearse init`, or add a dependency for {name} with `protocol: {protocol}` \
+             and the same `address`"
         ));
         Err(error::other_service(&service))
     }

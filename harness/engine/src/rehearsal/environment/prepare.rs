@@ -265,6 +265,10 @@ impl Preparation<'_> {
             ..ContainerSettings::default()
         };
         let proxies = provided.proxies.iter();
+        let by_name = proxies
+            .clone()
+            .map(|(proxy, context)| (&context.dependency, proxy));
+        redirects.share_addresses(SECTION, &by_name.collect());
         let member = Member {
             is_isolated,
             proxies: &proxies

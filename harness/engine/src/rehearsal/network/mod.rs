@@ -12,6 +12,7 @@
 //! then go to an *observer*, which guesses their protocol. Each use of an undeclared address is a
 //! *sighting*.
 
+mod shared_address;
 mod sightings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ use rehearsal_manifest::{Dependency, Endpoint, Manifest, Process};
 use rehearsal_preload::Library;
 use rehearsal_preload::stacks::{Position, Recorder, Stack};
 use rehearsal_process::{Driver, ProcessSpec};
+use rehearsal_proxy::intercept::Proxy;
 
 use self::sightings::Observer;
 pub(super) use self::sightings::role_of;
@@ -497,6 +499,28 @@ impl Redirects {
         if let Some(observer) = &self.network.observer {
             observer.save(&[sighting].into());
         }
+    }
+
+    /// Makes those `proxies` of `role` whose dependencies have the same address share it.
+    pub(super) fn share_addresses(&self, role: &str, proxies: &BTreeMap<&DependencyName, &Proxy>) {
+        let network = Arc::downgrade(&self.network);
+        let role = role.to_owned();
+        let note = move |address: &Endpoint, protocol: &str| {
+            let sighting = Sighting::Connect {
+                role: role.clone(),
+                address: address.to_string(),
+                protocol: Some(protocol.to_owned()),
+            };
+            let network = network.upgrade();
+            if let Some(observer) = network
+                .as_ref()
+                .and_then(|network| network.observer.as_ref())
+            {
+                observer.save(&[sighting].into());
+            }
+        };
+        let on_missing = self.network.observer.is_some().then_some(&note);
+        shared_address::share(&self.network.manifest, proxies, on_missing);
     }
 
     /// Waits until `role` is unlikely to become ready, because the manifest lacks an address.

@@ -165,13 +165,21 @@ fn classify(start: &[u8]) -> Opening {
         [b'A', b'M', b'Q', b'P', 0, 0, 9, ..] | [b'A', b'M', b'Q', b'P', 1, 1, ..] => "amqp",
         _ if text.starts_with("ehlo") || text.starts_with("helo") => "smtp",
         // SQS and S3 use HTTP, so they must be recognized before it.
-        _ if text.contains("x-amz-target: amazonsqs") || text.contains("/sqs/aws4_request") => {
-            "sqs"
-        }
-        _ if text.contains("/s3/aws4_request") || text.contains("%2fs3%2faws4_request") => "s3",
+        _ if let Some(protocol) = signed_protocol(&text) => protocol,
         _ if first_line.contains(" http/1.") => "http",
         _ => return Opening::Other,
     })
+}
+
+/// Returns the protocol for the AWS service that the lowercase `head` of a request names, if it names one.
+pub(super) fn signed_protocol(head: &str) -> Option<&'static str> {
+    if head.contains("x-amz-target: amazonsqs") || head.contains("/sqs/aws4_request") {
+        Some("sqs")
+    } else if head.contains("/s3/aws4_request") || head.contains("%2fs3%2faws4_request") {
+        Some("s3")
+    } else {
+        head.contains("/aws4_request").then_some("http")
+    }
 }
 
 /// Guesses the protocol of a connection. Recognized first bytes decide. If they are encrypted or

@@ -375,7 +375,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     };
     uses?;
     let addresses = table.or_default(cx, DependencyKeys::ADDRESS, |cx, node, path| {
-        read_endpoints(cx, node, path, protocol.syntax().port)
+        read_endpoints(cx, node, path, Some(protocol))
     });
     reject_keys_by_provision(cx, &table, protocol, written == Some("external"));
     let is_at_least_once = table.or_default(cx, DependencyKeys::DELIVERY, |cx, node, key_path| {

@@ -9,6 +9,7 @@ mod keys;
 mod observed;
 mod request_log;
 mod routes;
+mod sns;
 mod store;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ pub use self::request_log::HandledRequest;
 use self::request_log::RequestLog;
 use self::routes::Routes;
 pub use self::routes::{RouteError, StubRoute};
+pub use self::sns::is_for_sns;
 use super::Server;
 use crate::http::HttpRequest;
 use crate::http::client::{Client, ClientClose, Incoming};

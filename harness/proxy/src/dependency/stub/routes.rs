@@ -10,6 +10,7 @@ use reqwest::header::HeaderName;
 
 use super::contents::{ContentSource, StubContent};
 use super::keys::{IdempotencyKeys, LatestWrites};
+use super::sns::SnsRequest;
 use super::store::{self, Store};
 use crate::http::message::ResponseMessage;
 use crate::http::{HttpRequest, guess_media_type, lookup, lookup_header};
@@ -204,12 +205,14 @@ impl Routes {
                     .key_header
                     .as_ref()
                     .and_then(|header| lookup_header(&request.headers, header.as_str()))
-                    .filter(|key| !key.is_empty());
+                    .filter(|key| !key.is_empty())
+                    .map(str::to_owned)
+                    .or_else(|| SnsRequest::parse(request)?.deduplication_key());
                 // Only writes are deduplicated: by their idempotency key if they have one, and
                 // otherwise against the latest writes.
                 match key {
                     _ if !outcome.is_write => outcome,
-                    Some(key) => self.keys.deduplicate(key, request, outcome),
+                    Some(key) => self.keys.deduplicate(&key, request, outcome),
                     None => self.latest_writes.deduplicate(request, outcome),
                 }
             }
@@ -283,9 +286,13 @@ impl Routes {
             job: job.as_deref(),
         };
         let name = owner.message.or(owner.job);
+        let sns = SnsRequest::parse(request);
         let response = match (route.store, &reply.body) {
             (true, _) if reply.status < 400 => self.handle_stored(route, reply, request, owner),
-            (_, ReplyBody::Empty) => Some(ResponseMessage::new(reply.status, "", "")),
+            (_, ReplyBody::Empty) => Some(match sns.as_ref().filter(|_| reply.status < 400) {
+                Some(sns) => ResponseMessage::new(reply.status, "text/xml", sns.reply()),
+                None => ResponseMessage::new(reply.status, "", ""),
+            }),
             (_, ReplyBody::Text(text)) => Some(ResponseMessage::new(
                 reply.status,
                 guess_media_type(text),
@@ -306,7 +313,11 @@ impl Routes {
         }
         // An error response means that the write was not performed.
         let is_error = reply.status >= 400;
-        outcome(route.is_write(&request.method) && !is_error, response)
+        let has_effect = sns.is_none_or(|sns| sns.is_publish());
+        outcome(
+            route.is_write(&request.method) && has_effect && !is_error,
+            response,
+        )
     }
 
     /// Handles a request to a route that has `store` enabled. The request's HTTP method determines
