@@ -18,14 +18,31 @@ impl ServerConfig {
     pub(crate) fn arn(&self, name: &str) -> String {
         format!("arn:aws:sqs:{}:{}:{name}", self.region, self.account)
     }
+}
 
-    /// Returns the queue name in an ARN, if the ARN has this account and region.
-    pub(crate) fn queue_name<'a>(&self, arn: &'a str) -> Option<&'a str> {
-        arn.strip_prefix("arn:aws:sqs:")?
-            .strip_prefix(self.region.as_str())?
-            .strip_prefix(':')?
-            .strip_prefix(self.account.as_str())?
-            .strip_prefix(':')
-            .filter(|name| !name.is_empty())
+/// Returns the queue name in an ARN. An application builds ARNs with its own region and account, so any will do.
+pub(super) fn queue_name(arn: &str) -> Option<&str> {
+    match arn.split(':').collect::<Vec<_>>()[..] {
+        ["arn", _, "sqs", _, _, name] if !name.is_empty() => Some(name),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_arn_can_have_any_region_and_account() {
+        assert_eq!(
+            queue_name("arn:aws:sqs:eu-west-1:123456789012:dead"),
+            Some("dead")
+        );
+        assert_eq!(
+            queue_name("arn:aws-cn:sqs:cn-north-1:1:a.fifo"),
+            Some("a.fifo")
+        );
+        assert_eq!(queue_name("arn:aws:sns:us-east-1:1:dead"), None);
+        assert_eq!(queue_name("arn:aws:sqs:us-east-1:1:"), None);
     }
 }

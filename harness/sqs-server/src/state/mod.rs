@@ -561,8 +561,7 @@ impl QueueStore {
     }
 
     fn resolve_arn<'a>(&self, arn: &'a str) -> Result<&'a str, ApiError> {
-        self.config
-            .queue_name(arn)
+        config::queue_name(arn)
             .filter(|name| self.queues.contains_key(*name))
             .ok_or_else(|| {
                 ApiError::new(
@@ -612,7 +611,7 @@ impl QueueStore {
         };
         let destination = match (&task.destination, &front.source) {
             (Some(name), _) => name.clone(),
-            (None, Some(arn)) => match self.config.queue_name(arn) {
+            (None, Some(arn)) => match config::queue_name(arn) {
                 Some(name) => name.to_owned(),
                 None => return fail(task, "CouldNotDetermineMessageSource"),
             },
@@ -646,7 +645,7 @@ impl QueueStore {
     /// there is no dead-letter queue.
     fn dead_letter_queue(&self, queue: &Queue) -> Option<(String, u32)> {
         let redrive = queue.settings.redrive.as_ref()?;
-        let name = self.config.queue_name(&redrive.dead_letter_target_arn)?;
+        let name = config::queue_name(&redrive.dead_letter_target_arn)?;
         self.queues
             .contains_key(name)
             .then(|| (name.to_owned(), redrive.max_receive_count))
@@ -678,13 +677,11 @@ impl QueueStore {
         name: &str,
         after: &str,
     ) -> impl Iterator<Item = &'a Queue> {
-        let arn = self.config.arn(name);
+        let name = name.to_owned();
         self.queues_after(after).filter(move |queue| {
-            queue
-                .settings
-                .redrive
-                .as_ref()
-                .is_some_and(|redrive| redrive.dead_letter_target_arn == arn)
+            queue.settings.redrive.as_ref().is_some_and(|redrive| {
+                config::queue_name(&redrive.dead_letter_target_arn) == Some(&name)
+            })
         })
     }
 
@@ -696,7 +693,7 @@ impl QueueStore {
         };
         let arn = &redrive.dead_letter_target_arn;
         let invalid = |reason: &str| Err(ApiError::invalid_value(arn, "RedrivePolicy", reason));
-        let Some(name) = self.config.queue_name(arn) else {
+        let Some(name) = config::queue_name(arn) else {
             return invalid(
                 "Invalid value for deadLetterTargetArn: it must be the ARN of a queue of the same account and region.",
             );
@@ -712,7 +709,10 @@ impl QueueStore {
             Some(allow) => match allow.redrive_permission {
                 Permission::AllowAll => true,
                 Permission::DenyAll => false,
-                Permission::ByQueue => allow.source_queue_arns.contains(&self.config.arn(source)),
+                Permission::ByQueue => allow
+                    .source_queue_arns
+                    .iter()
+                    .any(|arn| config::queue_name(arn) == Some(source)),
             },
         };
         if allowed {
