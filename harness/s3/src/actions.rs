@@ -16,6 +16,7 @@ use rehearsal_core::url::decode;
 use time::OffsetDateTime;
 use time::format_description::well_known::{Rfc2822, Rfc3339};
 
+use crate::checksum;
 use crate::operation::{Action, Operation};
 use crate::store::{Bucket, Content, NewContent, Object, Store, Upload};
 use crate::xml::{self, element, leaf};
@@ -129,7 +130,8 @@ impl ActionRequest {
     /// Returns the request headers to store with an object, apart from its checksums. `aws-chunked`
     /// is removed from `content-encoding`, because it describes only the upload.
     fn metadata(&self) -> BTreeMap<String, String> {
-        let mut headers = self.headers.clone();
+        let mut headers = self.operation.signed_headers.clone();
+        headers.extend(self.headers.clone());
         headers.retain(|name, value| {
             if name == "content-encoding" {
                 let rest = value.replace("aws-chunked", "");
@@ -202,6 +204,12 @@ impl Service {
 
     pub(crate) fn perform(&self, request: &ActionRequest) -> Result<Response, Failure> {
         let operation = &request.operation;
+        // The checksum in a request of another action is that of the whole object.
+        let has_body = [Action::PutObject, Action::UploadPart, Action::DeleteObjects]
+            .contains(&operation.action);
+        if has_body && !checksum::are_right(&request.headers, &request.body)? {
+            return Err(Failure(400, "BadDigest"));
+        }
         let mut store = self.store();
         let Operation {
             action,

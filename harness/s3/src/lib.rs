@@ -5,6 +5,7 @@
 //! generate all of its hundred actions.
 
 mod actions;
+mod checksum;
 mod chunked;
 mod operation;
 mod provider;

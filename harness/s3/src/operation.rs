@@ -53,6 +53,8 @@ pub(crate) struct Operation {
     pub(crate) key: String,
     /// The query without the signature of a presigned URL.
     pub(crate) arguments: BTreeMap<String, String>,
+    /// The headers that a presigned URL has in its query, such as `x-amz-meta-owner`.
+    pub(crate) signed_headers: BTreeMap<String, String>,
     /// When a presigned URL stops working.
     pub(crate) expires: Option<SystemTime>,
 }
@@ -79,11 +81,18 @@ impl Operation {
             .filter(|pair| !pair.is_empty())
             .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let pairs = pairs.map(|(name, value)| (decode(name), decode(&value.replace('+', " "))));
-        let (arguments, others): (BTreeMap<_, _>, BTreeMap<_, _>) = pairs.partition(|(name, _)| {
-            ARGUMENTS
-                .split_whitespace()
-                .any(|argument| argument == name)
-        });
+        let (arguments, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            pairs.partition(|(name, _)| {
+                ARGUMENTS
+                    .split_whitespace()
+                    .any(|argument| argument == name)
+            });
+        // The parameters of the signature itself start with `X-Amz-`, and its token is a secret.
+        let is_header = |name: &str| name.starts_with("x-amz-") && name != "x-amz-security-token";
+        let signed_headers = others.extract_if(.., |name, _| is_header(name));
+        let signed_headers = signed_headers
+            .map(|(name, value)| (name.to_ascii_lowercase(), value))
+            .collect();
         // In a bucket without versioning, every object has the version `null`.
         let is_feature = |(name, value): &(&String, &String)| {
             value.is_empty() || *name == "versionId" && *value != "null"
@@ -131,6 +140,7 @@ impl Operation {
             bucket: decode(bucket),
             key: decode(key),
             arguments,
+            signed_headers,
             expires: expiry(&others),
         })
     }

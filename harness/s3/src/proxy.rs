@@ -92,6 +92,7 @@ impl Dialect for S3Dialect {
             .into();
         let headers = message.headers.to_strings().into_iter();
         let others = headers
+            .chain(operation.signed_headers.clone())
             .filter(|(name, _)| name.starts_with("x-amz-meta-") || name == "x-amz-copy-source");
         let other_texts = others.map(|header| header.1).collect();
         let invocation_id = header("amz-sdk-invocation-id").map(str::to_owned);

@@ -253,3 +253,43 @@ fn a_presigned_url_expires() {
         );
     }
 }
+
+#[test]
+fn a_wrong_checksum_stores_nothing() {
+    // These are the checksums of `123456789`.
+    for header in [
+        ("content-md5", "JfnnlDI7RTiF9RgfG2JNCw=="),
+        ("x-amz-checksum-crc32", "y/Q5Jg=="),
+        ("x-amz-checksum-crc32c", "4waSgw=="),
+        ("x-amz-checksum-crc64nvme", "rosUhgp5mIg="),
+        ("x-amz-checksum-sha1", "98O8HYCOBHMq32eZZczDTKeuNEE="),
+        (
+            "x-amz-checksum-sha256",
+            "FeKw08M4keuw8e9gnsQZQgwg4yDOlMZfvIwzEkSOsiU=",
+        ),
+    ] {
+        let fixture = Fixture::new();
+        let refused = fixture.send("PUT /files/a", &[header], "12345678");
+        assert_eq!(refused.err(), Some(Failure(400, "BadDigest")), "{header:?}");
+        assert!(!fixture.paths().iter().any(|path| path.ends_with("/a")));
+        assert!(
+            fixture.send("PUT /files/a", &[header], "123456789").is_ok(),
+            "{header:?}"
+        );
+    }
+}
+
+#[test]
+fn a_presigned_upload_has_its_metadata_in_the_query() {
+    let fixture = Fixture::new();
+    // The SDK for JavaScript adds the checksum of an empty body to the URL.
+    let query = "X-Amz-Signature=secret&x-amz-meta-owner=Ann%20Lee&x-amz-meta-note=&x-amz-checksum-crc32=AAAAAA%3D%3D";
+    assert!(
+        fixture
+            .send(&format!("PUT /files/a?{query}"), &[], "text")
+            .is_ok()
+    );
+    let headers = fixture.send("HEAD /files/a", &[], "").unwrap().headers;
+    assert_eq!(headers["x-amz-meta-owner"], "Ann Lee");
+    assert_eq!(headers["x-amz-meta-note"], "");
+}
