@@ -25,6 +25,8 @@ pub(super) enum Handling {
 #[derive(Debug, Default)]
 pub(super) struct Session {
     is_resp3: bool,
+    /// Whether the client only asks for slots to learn if the server is a cluster, and works without one.
+    probes_for_cluster: bool,
     /// Whether a `WATCH` is active. If so, scripts cannot be wrapped in a transaction, because
     /// `EXEC` would cancel the watch.
     pub(super) is_watching: bool,
@@ -67,6 +69,19 @@ impl Session {
                     "the rehearse proxy does not support CLIENT REPLY, because it needs the replies",
                 )
             }
+            "CLUSTER"
+                if matches!(
+                    command.uppercase_argument(0).as_deref(),
+                    Some("SLOTS" | "SHARDS")
+                ) && !self.probes_for_cluster =>
+            {
+                Handling::Rejected(
+                    "Redis Cluster is not supported; configure the client for a single server",
+                )
+            }
+            "SENTINEL" => Handling::Rejected(
+                "Redis Sentinel is not supported; configure the client for a single server",
+            ),
             "SUBSCRIBE" | "UNSUBSCRIBE" | "PSUBSCRIBE" | "PUNSUBSCRIBE" | "SSUBSCRIBE"
             | "SUNSUBSCRIBE" => Handling::Subscription(command),
             "MULTI" | "DISCARD" | "EXEC" | "UNWATCH" | "HELLO" | "AUTH" | "SELECT" | "CLIENT"
@@ -106,6 +121,16 @@ impl Session {
                 self.database = number.unwrap_or(self.database);
             }
             "UNWATCH" if self.queued.is_none() => self.is_watching = false,
+            // rueidis and its fork valkey-go start with `CLUSTER SLOTS` on any server.
+            "CLIENT"
+                if self.queued.is_none()
+                    && command.uppercase_argument(1).as_deref() == Some("LIB-NAME") =>
+            {
+                self.probes_for_cluster = matches!(
+                    command.uppercase_argument(2).as_deref(),
+                    Some("RUEIDIS" | "VALKEY")
+                );
+            }
             "HELLO" if !failed => {
                 match command.arguments.first().map(std::convert::AsRef::as_ref) {
                     Some(b"3") => self.is_resp3 = true,
@@ -271,6 +296,23 @@ mod tests {
         assert!(!session.consume_push(&list(&["message", "c", "text"], None)));
         let tracked = RespValue::Push(vec![RespValue::Text(Bytes::from_static(b"invalidate"))]);
         assert!(session.consume_push(&tracked));
+    }
+
+    #[test]
+    fn rejects_a_cluster_client_but_not_a_probe() {
+        let mut session = Session::default();
+        let is_rejected = |session: &Session, line| {
+            matches!(session.classify(command(line)), Handling::Rejected(_))
+        };
+        assert!(is_rejected(&session, "cluster slots"));
+        assert!(is_rejected(&session, "SENTINEL masters"));
+        assert!(!is_rejected(&session, "CLUSTER INFO"));
+        execute(
+            &mut session,
+            "CLIENT SETINFO LIB-NAME rueidis",
+            &status("OK"),
+        );
+        assert!(!is_rejected(&session, "CLUSTER SLOTS"));
     }
 
     #[test]
