@@ -221,6 +221,14 @@ impl Recorder {
         });
         sources.collect()
     }
+
+    /// Says why the lines that were looked up so far are incomplete.
+    pub(crate) fn explain_missing_sources(&self) -> BTreeSet<String> {
+        let files = LazyCell::new(|| Files::new(self.context.manifest()));
+        let runs = self.stacks.values().filter_map(|calls| calls.get());
+        runs.flat_map(|calls| source::explain_gaps(calls.as_deref(), &files))
+            .collect()
+    }
 }
 
 /// Returns a context that knows nothing about the system yet, and the sender for its routine.

@@ -73,6 +73,37 @@ pub(crate) fn find(flow: &Flow, calls: &[TracedCall], files: &Files) -> Vec<Sour
     sources
 }
 
+/// Says why the work of a process has no source lines at all, for each such process. `calls` is `None` if the
+/// run that records stacks has failed.
+pub(crate) fn explain_gaps(calls: Option<&[TracedCall]>, files: &Files) -> Vec<String> {
+    let Some(calls) = calls else {
+        return vec!["the run that records stacks has failed; its logs are in `source-lines*` in the run's directory".to_owned()];
+    };
+    let mut stacks: BTreeMap<&RoleName, Vec<&Stack>> = BTreeMap::new();
+    for call in calls.iter().filter(|call| call.is_work) {
+        stacks
+            .entry(&call.process)
+            .or_default()
+            .extend(&call.stacks);
+    }
+    let explain = |(process, stacks): (&RoleName, Vec<&Stack>)| {
+        let frames = stacks
+            .iter()
+            .flat_map(|stack| stack.frames.iter().chain(stack.origin.iter().flatten()));
+        let mut frames = frames.peekable();
+        if frames.peek().is_none() {
+            return Some(format!(
+                "`{process}` shows no stacks; that needs Python, Ruby, Node.js, Java, or Go on x86-64 without `-buildmode=pie`"
+            ));
+        }
+        let has_own = frames.any(|frame| matches!(files.owner(&frame.file), Owner::Application(_)));
+        (!has_own).then(|| {
+            format!("the stacks of `{process}` have only files of libraries; if some are yours, list their directory or package under `source`")
+        })
+    };
+    stacks.into_iter().filter_map(explain).collect()
+}
+
 /// Returns the source of each of the `calls` of one process.
 ///
 /// A call normally gets one of the application's frames in its own stack. If it has none, it gets

@@ -76,6 +76,9 @@ impl<'a> ProgressPrinter<'a> {
                 "checking the saved results with a control run for each job\n".to_owned()
             }
             Progress::Controls(reuse) => self.describe_controls(reuse),
+            Progress::NoSourceLine(reason) => printable(&format!(
+                "a finding can lack its source line, because {reason}\n"
+            )),
             Progress::NoReuse { kind, reason } => {
                 let tests = kind.map_or_else(String::new, |kind| format!(" of `{kind}`"));
                 printable(&format!(
