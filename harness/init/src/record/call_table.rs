@@ -14,7 +14,8 @@ use super::observed::ObservedRun;
 /// The maximum width of a call in a table, in characters.
 const MAX_WIDTH: usize = 72;
 
-/// Renders one table per process. Each row shows a call and how often it is made per message.
+/// Renders one table per process. Each row shows a call and how often it is made per message. The calls
+/// of the start are shown only in full detail.
 pub fn table(
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -25,7 +26,7 @@ pub fn table(
     for role in manifest.processes.keys() {
         let rows = rows(role, runs, messages, sql);
         if rows.is_empty() {
-            let _ = writeln!(text, "{role} made no calls");
+            let _ = writeln!(text, "{role} made no calls after its start");
             continue;
         }
         let mut table = Table::new();
@@ -46,7 +47,14 @@ fn rows(
     sql: SqlDetail,
 ) -> Vec<[String; 2]> {
     let mut distinct_calls: Vec<&NormalizedCall> = Vec::new();
-    for recorded in runs.iter().flat_map(|run| &run.calls) {
+    // A library may run hundreds of migrations when it starts. A poll is repeated later, and so stays.
+    let later_calls = runs.iter().flat_map(|run| {
+        let calls = run.calls.iter();
+        calls.filter(|recorded| {
+            sql == SqlDetail::Full || Some(recorded.call.id) > run.last_call_before_work
+        })
+    });
+    for recorded in later_calls {
         let own =
             ObservedRun::role(recorded) == Some(role) && !ObservedRun::is_checkpoint(recorded);
         if own && !distinct_calls.contains(&&recorded.normalized) {

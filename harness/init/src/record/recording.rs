@@ -44,6 +44,8 @@ const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 /// A process gets this long to listen on a port that the submit command has called in vain.
 const MAX_LISTEN_DELAY: Duration = Duration::from_mins(1);
+/// A start that fails after this long has waited out the `ready_within` that `init` writes.
+const MIN_SLOW_FAILURE: Duration = Duration::from_mins(1);
 /// How often a round that is still running says what it is waiting for.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -180,7 +182,9 @@ impl Recording {
                 additions: &new,
                 tries_stages: self.tries_stages,
             };
+            let started = Instant::now();
             let result = run_round(description, &manifest, round.clone());
+            let has_failed_slowly = result.is_err() && started.elapsed() >= MIN_SLOW_FAILURE;
             let mut sightings = read_sightings(&round.directory);
             let path = self.path.clone();
             // A round that ends early may not have made its connections yet.
@@ -197,8 +201,10 @@ impl Recording {
             let has_routes = self.add_facts(|editor| edits::add_routes(editor, &manifest, runs));
             self.has_new_routes |= has_routes;
             self.repeats_offer = !offered.is_empty() && result.is_err() && has_addresses;
-            // A round with offered servers says nothing about the manifest without them.
-            if (has_addresses || has_routes || !offered.is_empty()) && self.rounds < MAX_ROUNDS {
+            // A round with offered servers says nothing about the manifest without them. But a process that
+            // has not become ready with them would only be awaited again.
+            let tries_without_offer = !offered.is_empty() && !has_failed_slowly;
+            if (has_addresses || has_routes || tries_without_offer) && self.rounds < MAX_ROUNDS {
                 // A library and its consumers show even if the jobs fail. Each saves a round.
                 let has_new_preset = self.add_facts(|editor| presets::add(editor, &manifest, runs));
                 if !has_new_preset && has_preset(&manifest) {

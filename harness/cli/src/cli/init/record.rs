@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use rehearsal_core::redact::printable;
 use rehearsal_gherkin::RunInfo;
 use rehearsal_init::record::{
     ObservedRun, RecordError, Recording, Round, SaveError, record_round, table,
@@ -43,7 +44,16 @@ pub(super) fn record(
         let name = &manifest.name;
         let new = describe_additions(round.additions);
         console.print(&format!("recording {name}, round {}{new}\n", round.number));
-        run_round(application, manifest, &Arc::new(run), round, console)
+        let runs = run_round(application, manifest, &Arc::new(run), round, console);
+        // Later rounds can take minutes, and may end with the same error.
+        if let Err(error) = &runs
+            && !console.interrupt.is_raised()
+        {
+            let text = error.report.to_string();
+            let reason = printable(text.lines().next().unwrap_or_default());
+            console.print(&format!("round {} stopped early: {reason}\n", round.number));
+        }
+        runs
     });
     let sql = arguments.verbose.sql();
     let mut output = String::new();
