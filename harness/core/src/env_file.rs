@@ -175,8 +175,8 @@ impl Entry<'_> {
 fn entries(text: &str) -> impl Iterator<Item = Entry<'_>> {
     // A quoted value, such as a private key, can continue on the next lines.
     static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
-        let name = r"(?m)^[ \t]*(?:export[ \t]+)?([^ \t\n#=:]+)[ \t]*(?:=|: )[ \t]*";
-        let value = r#"(?:"((?:\\.|[^"])*)"|'([^']*)'|`([^`]*)`|(.*))"#;
+        let name = r"(?m)^[ \t]*(?:export[ \t]+)?([^ \t\n#=:]+)[ \t]*(?:=|: )";
+        let value = r#"(?:[ \t]*(?:"((?:\\.|[^"])*)"|'([^']*)'|`([^`]*)`)|(.*))"#;
         Regex::new(&format!("{name}{value}")).expect("the pattern is valid")
     });
     let text = text.trim_start_matches('\u{feff}');
@@ -188,7 +188,13 @@ fn entries(text: &str) -> impl Iterator<Item = Entry<'_>> {
             groups.find_map(|(quote, group)| Some((quote, captures.get(group)?)))?;
         let written = match quote {
             Some(_) => value.as_str(),
-            None => value.as_str().split(" #").next()?.trim_end(),
+            None => value
+                .as_str()
+                .split(" #")
+                .next()?
+                .split("\t#")
+                .next()?
+                .trim(),
         };
         Some(Entry {
             name: captures.get(1)?.as_str(),
@@ -206,6 +212,18 @@ mod tests {
     fn reads_a_value_with_several_lines() {
         let variables = parse_env_file("A='x\ny=\nz'\nB=1", &Variables::new());
         assert_eq!(variables.values().collect::<Vec<_>>(), ["x\ny=\nz", "1"]);
+    }
+
+    #[test]
+    fn a_comment_can_follow_any_space() {
+        let variables = parse_env_file(
+            "A= # none\nB=1\t# one\nC = 'x' # y\nD=#fff",
+            &Variables::new(),
+        );
+        assert_eq!(
+            variables.values().collect::<Vec<_>>(),
+            ["", "1", "x", "#fff"]
+        );
     }
 
     #[test]

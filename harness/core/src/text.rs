@@ -4,14 +4,14 @@ use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
-/// Reads a UTF-8 text file.
+/// Reads a UTF-8 text file that a person has written, without its byte order mark and with `\n` as its line end.
 ///
 /// # Errors
 /// Fails if the file cannot be read or is not valid UTF-8. For invalid UTF-8, the error includes
 /// the line number.
 pub fn read(path: &Path) -> io::Result<String> {
     let bytes = std::fs::read(path)?;
-    String::from_utf8(bytes).map_err(|error| {
+    let text = String::from_utf8(bytes).map_err(|error| {
         let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let utf16_boms = [&[0xff, 0xfe][..], &[0xfe, 0xff]];
         let reason = if utf16_boms
@@ -24,7 +24,11 @@ pub fn read(path: &Path) -> io::Result<String> {
             format!("line {line} is not valid UTF-8")
         };
         io::Error::new(io::ErrorKind::InvalidData, reason)
-    })
+    })?;
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
 }
 
 /// Formats a count and a noun, such as `1 message` or `2 messages`. The plural is formed by adding
@@ -67,6 +71,13 @@ pub fn root_cause(mut error: &dyn std::error::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_any_line_end_and_no_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}a\r\nb\rc\n").unwrap();
+        assert_eq!(read(file.path()).unwrap(), "a\nb\nc\n");
+    }
 
     #[test]
     fn reports_line_of_invalid_utf8() {

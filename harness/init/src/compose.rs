@@ -1,7 +1,6 @@
 //! Reads the parts of Docker Compose files that a manifest needs.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use indexmap::{IndexMap, IndexSet};
@@ -368,7 +367,16 @@ impl Compose {
         let mut suffixes = std::iter::once(String::new()).chain(examples.concat());
         suffixes.find_map(|suffix| {
             let file = format!("{}{suffix}", path.display());
-            let text = fs::read_to_string(&file).ok()?;
+            let text = match rehearsal_core::text::read(file.as_ref()) {
+                Ok(text) => text,
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+                Err(error) => {
+                    // Neither an example nor `required: false` may hide a file that exists.
+                    self.notes
+                        .insert(format!("left out the variables of {file}: {error}"));
+                    return Some(Variables::new());
+                }
+            };
             if !suffix.is_empty() {
                 let file = file.trim_start_matches("./");
                 self.notes.insert(format!(

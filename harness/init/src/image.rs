@@ -1,7 +1,6 @@
 //! Finds the default command and the ports of an image, from Docker or from its Dockerfile.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::process::Command;
 
 use rehearsal_manifest::split_command;
@@ -45,9 +44,9 @@ pub(super) fn inspect(image: &str) -> Option<ImageConfig> {
 /// Reads the target stage of a Dockerfile, or its last stage.
 pub(super) fn from_dockerfile(build: &Build) -> Option<ImageConfig> {
     let file = build.dockerfile.as_deref().unwrap_or("Dockerfile");
-    let read = || fs::read_to_string(build.context.join(file)).ok();
+    let read = || rehearsal_core::text::read(&build.context.join(file)).ok();
     let text = build.inline.clone().or_else(read)?;
-    let joined = text.replace("\\\r\n", " ").replace("\\\n", " ");
+    let joined = text.replace("\\\n", " ");
     let mut stages: BTreeMap<&str, ImageConfig> = BTreeMap::new();
     let mut stage = "";
     for line in joined.lines().map(str::trim) {

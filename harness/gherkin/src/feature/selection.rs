@@ -259,7 +259,7 @@ impl FeatureCache {
 }
 
 fn read_list(path: &Path) -> Result<Vec<PathFilter>, SelectionError> {
-    let text = fs::read_to_string(path).map_err(|source| match source.kind() {
+    let text = rehearsal_core::text::read(path).map_err(|source| match source.kind() {
         std::io::ErrorKind::NotFound => SelectionError::Missing {
             path: path.to_owned(),
         },

@@ -47,7 +47,7 @@ use crate::yaml::source::Source;
 pub(super) fn read_mutants_file(
     path: &Path,
 ) -> Result<IndexMap<String, CodeMutant>, ManifestError> {
-    let content = std::fs::read_to_string(path).map_err(|source| ManifestError::Unreadable {
+    let content = rehearsal_core::text::read(path).map_err(|source| ManifestError::Unreadable {
         path: path.to_owned(),
         source,
     })?;
