@@ -110,7 +110,7 @@ impl fmt::Display for OtherService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the request is for {}, but this address serves only SQS",
+            "the request is for {}, but this address has no dependency for it",
             self.name
         )
     }

@@ -131,6 +131,8 @@ fn add_address(
     mut address: Endpoint,
     protocol: &str,
 ) -> Option<String> {
+    let is_sns = protocol == "sns";
+    let protocol = if is_sns { "http" } else { protocol };
     let is_own = manifest.processes.iter().any(|(name, process)| {
         name.as_str() == address.host || address.is_local() && process.fixed_port == address.port
     });
@@ -189,12 +191,14 @@ fn add_address(
         _ => "embedded",
     };
     let rest = match protocol {
+        // A process may create its topics when it starts, and exit before a round has seen the route.
+        _ if is_sns => ", routes: [{ on: POST / }]",
         "http" => ", routes: []",
         "sqs" => ", queues: {}",
         _ => "",
     };
     let entry = format!("{{ protocol: {protocol}, provide: {provide}, address: {value}{rest} }}");
-    let name = unused_name(editor, &address, protocol);
+    let name = unused_name(editor, &address, if is_sns { "sns" } else { protocol });
     // An empty mapping has to be in flow style, in which all entries would share one line.
     let mut edited = Editor::new(editor.text().replacen(
         "\ndependencies: {}\n",
@@ -216,6 +220,7 @@ fn add_address(
 fn unused_name(editor: &Editor, address: &Endpoint, protocol: &str) -> String {
     let labels: Vec<&str> = address.host.split('.').collect();
     let name = match (protocol, &labels[..]) {
+        ("sns", _) => "topics".to_owned(),
         ("http", ["localhost"]) => format!("http-{}", address.port.unwrap_or_default()),
         ("http", [.., name, _] | [name]) => manifest_name(name),
         _ => usual_name(protocol).to_owned(),

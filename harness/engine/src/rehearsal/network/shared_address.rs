@@ -13,8 +13,9 @@ use super::sightings::signed_protocol;
 
 /// Makes the proxies of the dependencies that share an address route each other's requests.
 ///
-/// `on_missing` gets an address and a protocol if a request is for a service that has no dependency there. With
-/// it, the requests to SQS and S3 are looked at even if those have an address to themselves.
+/// `on_missing` gets an address and a protocol if a request is for a service that has no dependency there. The
+/// protocol is `sns` for a stub of SNS. With `on_missing`, the requests to SQS and S3 are looked at even if
+/// those have an address to themselves.
 pub(super) fn share<F>(
     manifest: &Manifest,
     proxies: &BTreeMap<&DependencyName, &Proxy>,
@@ -53,7 +54,8 @@ pub(super) fn share<F>(
             if let Some((note, wanted)) = on_missing.as_ref().zip(signed_protocol(&head))
                 && !entrances.contains_key(wanted)
             {
-                note(&address, wanted);
+                let is_sns = head.contains("/sns/aws4_request");
+                note(&address, if is_sns { "sns" } else { wanted });
             }
             // The proxy for SQS explains what is missing.
             let found = entrances.get(protocol_of(&head)).or(entrances.get("sqs"));
