@@ -36,7 +36,15 @@ pub(super) fn read(path: &Path, draft: &mut Draft) -> Result<(), InitError> {
 fn add(text: &str, draft: &mut Draft) -> Result<(), (usize, InitError)> {
     let lines = (1..).zip(text.lines().map(str::trim));
     for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
-        let is_entry = |(name, _): &(&str, &str)| !name.is_empty() && !name.contains(' ');
+        if line.contains('\u{a0}') && !line.contains(['"', '\'']) {
+            let message = "the line has a no-break space, which does not separate words";
+            return Err((
+                number,
+                InitError::new(message, "replace it with an ordinary space"),
+            ));
+        }
+        let is_plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
+        let is_entry = |(name, _): &(&str, &str)| !name.is_empty() && name.chars().all(is_plain);
         let (name, command) = line.split_once(':').filter(is_entry).ok_or_else(|| {
             let help = "write it as in `worker: bundle exec sidekiq`";
             (
@@ -127,6 +135,16 @@ mod tests {
                 2,
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn rejects_what_only_looks_like_a_command() {
+        for text in [
+            "web: puma\nworker: sidekiq\u{a0}-q mail",
+            "web: puma\n\u{1b}[32mworker: sidekiq",
+        ] {
+            assert_eq!(add(text, &mut Draft::default()).unwrap_err().0, 2, "{text}");
         }
     }
 }
