@@ -1,5 +1,5 @@
 library: Laravel
-versions: "8"
+versions: "8 and 13"
 commands: ["queue:work", "queue:listen", artisan horizon]
 queue_arguments: [--queue]
 default_queue: default

@@ -1,7 +1,7 @@
 # Sidekiq deletes a job when it delivers it. The harness finds the sets `retry` and `schedule` in
 # the traffic, and waits for the jobs in them.
 library: Sidekiq
-versions: "6"
+versions: "6 and 8"
 commands: [sidekiq]
 queue_arguments: [-q, --queue]
 default_queue: default
