@@ -15,3 +15,5 @@ processes:
     consumes: database
 messages:
   submit: { process: api, request: POST /orders, body: { reference: "${message.key}" } }
+# The task of a dead worker never returns. The worker reconnects for each poll, so waiting longer is slow.
+limits: { horizon: 2m }
