@@ -22,8 +22,9 @@ impl<'f> Job<'f> {
         for role in planner.roles() {
             let own: Vec<&FlowCall> = flow.calls_of(role.as_str()).collect();
             let mut current: Option<Self> = None;
+            let is_polled = is_polled_job(&own);
             for (index, &call) in own.iter().enumerate() {
-                if call.kind.is_delivery() {
+                if call.kind.is_delivery() || is_polled && index == 0 {
                     let calls = Vec::new();
                     jobs.extend(current.replace(Self {
                         flow,
@@ -121,4 +122,13 @@ impl<'f> Job<'f> {
         };
         first.map(with_point).collect()
     }
+}
+
+/// Returns whether `calls` work on a row that no statement claims: they read it, and mark it as done. A relay has no
+/// work of its own, so no message can be poison to it.
+fn is_polled_job(calls: &[&FlowCall]) -> bool {
+    let has = |kind| calls.iter().any(|call| call.kind == kind);
+    has(CallKind::Acknowledge)
+        && !has(CallKind::Enqueue)
+        && !calls.iter().any(|call| call.kind.is_delivery())
 }
