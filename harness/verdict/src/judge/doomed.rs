@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use rehearsal_checker::check::Rule;
 use rehearsal_core::evidence::AnsweredCall;
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::CallId;
 use rehearsal_core::normalized::{NormalizedCall, Signature, StatementFacts, Verb};
 use rehearsal_core::state::StoreKind;
@@ -16,7 +17,7 @@ use serde_json::Value;
 use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
 use crate::judge::classify::keep_only_duplicates;
 use crate::model::effects::updates;
-use crate::model::flow::{Flow, may_name};
+use crate::model::flow::{Flow, may_name, table_of};
 use crate::model::outcome::{MarkReason, ReasonId};
 
 /// What a job that cannot succeed has done.
@@ -94,11 +95,12 @@ impl Writes {
     /// Returns the calls that may have written the record of `difference`.
     pub(crate) fn to(&self, difference: &Difference) -> Vec<&NormalizedCall> {
         let may_write = |call: &&NormalizedCall| {
-            if call.facts.calls_function() {
-                difference.store_kind == StoreKind::Table
-            } else {
-                may_name(call, difference)
-            }
+            let by_function = |table: String| match call.facts.footprint() {
+                Footprint::Known { writes, .. } => writes.contains(&table),
+                Footprint::Unknown => true,
+            };
+            may_name(call, difference)
+                || call.facts.calls_function() && table_of(difference).is_some_and(by_function)
         };
         self.0.iter().filter(may_write).collect()
     }

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use regex::Regex;
+use rehearsal_core::stack_trace::FRAME;
 use rehearsal_core::timestamps::mask_timestamps;
 use serde_json::Value;
 
@@ -23,6 +24,8 @@ static ID: LazyLock<Regex> = LazyLock::new(|| {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
+    /// It has the frames of an exception. Only a log or a store of failures keeps those.
+    StackTrace,
     /// It describes the error.
     Error,
     /// It is a time, or a number that the retries can have counted up to.
@@ -56,6 +59,9 @@ impl Origin {
                 Self::of(&number.into(), attempts)
             }
             Value::String(text) if mask_timestamps(text) == "(time)" => Self::Retry,
+            Value::String(text) if text.lines().any(|line| FRAME.is_match(line)) => {
+                Self::StackTrace
+            }
             Value::String(text) if ERROR.is_match(text) => Self::Error,
             Value::String(text) if ID.is_match(text) => Self::Identity,
             Value::Bool(true) | Value::String(_) => Self::Label,
@@ -66,7 +72,8 @@ impl Origin {
     pub(super) fn are_traces<'v>(values: impl Iterator<Item = &'v Value>, attempts: usize) -> bool {
         let origins: Vec<Self> = values.map(|value| Self::of(value, attempts)).collect();
         let has = |origin| origins.contains(&origin);
-        !has(Self::Work) && (has(Self::Error) || has(Self::Retry) && !has(Self::Label))
+        has(Self::StackTrace)
+            || !has(Self::Work) && (has(Self::Error) || has(Self::Retry) && !has(Self::Label))
     }
 }
 
@@ -86,6 +93,10 @@ mod tests {
             json!(["key-of-M1", "HTTP Error 503: Service Unavailable"]),
             json!([701_002, "warning", "OperationalError", 0.03, true]),
             json!(["key-of-M1", 503]),
+            json!([
+                40,
+                "Traceback:\n  File \"app.py\", line 3, in work\nOSError"
+            ]),
             json!(["key-of-M1", "2", null]),
             json!([
                 "759e60ae-cf87-41dc-9ade-7dda31a6b99e",
