@@ -140,10 +140,11 @@ impl<'a> Standing<'a> {
             return comparison;
         }
         let mut comparison = self.workload.compare(state);
-        if let Some(other) = self.alternative.map(|expected| expected.compare(state))
-            && other.differences.is_empty()
-        {
-            return other;
+        if let Some(mut other) = self.alternative.map(|expected| expected.compare(state)) {
+            self.allowances.apply(&mut other);
+            if other.differences.is_empty() {
+                return other;
+            }
         }
         comparison.expiry.take_if(|_| self.only_holds_calls);
         self.allowances.apply(&mut comparison);
