@@ -3,11 +3,13 @@
 //!
 //! A `State` holds all items of a deployment at one moment, and the `Period` in which it ran.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use regex::Regex;
 use rehearsal_core::evidence::interned;
 use rehearsal_core::redact::{Redactor, redactor};
 use rehearsal_core::state::{MAX_CACHE_LIFETIME, Record, Store, StoreKind, is_file_address};
@@ -23,6 +25,15 @@ const MIN_RANDOM_LEN: usize = 16;
 /// The leaf for the remaining lifetime of a key that holds data, rounded to whole days.
 const LIFETIME: &str = "expires_in_days";
 const DAY: u64 = 86_400;
+
+/// Matches a recent time in words. It changes its form within a second, so no pattern of two runs covers it.
+static AGE: LazyLock<Regex> = LazyLock::new(|| {
+    let amount = r"(\d+|an?|a few|less than a|about an?|about \d+)\s(second|minute|hour)s?";
+    Regex::new(&format!(
+        r"(?-u:\b)(just now|{amount}(,\s{amount})?\sago)(?-u:\b)"
+    ))
+    .expect("the regex is valid")
+});
 
 /// The field of a request or a queue message that holds its headers.
 pub(super) const HEADERS: &str = "headers";
@@ -317,6 +328,13 @@ impl Item {
                 flatten(name.clone(), value, &mut leaves);
             }
         }
+        for value in leaves.values_mut() {
+            if let Value::String(text) = value
+                && let Cow::Owned(without_age) = AGE.replace_all(text, "now")
+            {
+                *text = without_age;
+            }
+        }
         Self {
             store: Arc::clone(store),
             leaves,
@@ -572,6 +590,19 @@ fn is_generated(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_recent_time_in_words_is_now() {
+        for age in [
+            "just now",
+            "a second ago",
+            "2\u{a0}seconds ago",
+            "2 hours, 1 minute ago",
+        ] {
+            assert_eq!(AGE.replace_all(&format!("seen {age}."), "now"), "seen now.");
+        }
+        assert!(!AGE.is_match("due 3 days ago, in 2 hours"));
+    }
 
     #[test]
     fn nothing_is_written_in_the_middle_of_skipped_time() {
