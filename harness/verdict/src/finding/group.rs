@@ -59,6 +59,7 @@ pub(super) fn group(mut members: Vec<Member<'_>>) -> Vec<Group<'_>> {
         };
         match find(|earlier, later| earlier.opens_with(later))
             .or_else(|| find(|earlier, later| earlier.explains(later)))
+            .or_else(|| find(|earlier, later| earlier.contains(later)))
         {
             Some(index) => groups[index].0.push(member),
             None => groups.push(Group(vec![member])),

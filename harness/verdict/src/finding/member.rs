@@ -106,6 +106,14 @@ impl Member<'_> {
         self.tests[0] == later.tests[0]
     }
 
+    /// Returns whether `later` has no cause of its own, and shows only in tests that the cause of this member explains.
+    pub(super) fn contains(&self, later: &Member<'_>) -> bool {
+        self.diagnosis.cause.is_some()
+            && later.diagnosis.cause.is_none()
+            && self.is_warning() == later.is_warning()
+            && later.tests.iter().all(|test| self.tests.contains(test))
+    }
+
     /// Returns whether `later` has the cause of this member, which comes before it in a finding.
     pub(super) fn explains(&self, later: &Member<'_>) -> bool {
         let is_comparable = self.window.key.process == later.window.key.process
