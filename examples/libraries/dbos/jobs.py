@@ -1,18 +1,17 @@
 """Serves the API, and runs its workflows in the same process."""
-from dbos import DBOS
-
 import shop
+from dbos import DBOS
 
 DBOS(config={"name": "shop", "system_database_url": shop.DATABASE.replace("postgres:", "postgresql:")})
 
 
 @DBOS.step(retries_allowed=True, max_attempts=10)
-def ship_step(reference):
+def ship_step(reference: str) -> None:
     shop.ship(reference)
 
 
 @DBOS.workflow(max_recovery_attempts=3)
-def ship(reference):
+def ship(reference: str) -> None:
     ship_step(reference)
 
 

@@ -3,12 +3,11 @@ import sys
 from datetime import timedelta
 
 import django
+import shop
 from django.conf import settings
 from django.core.management import execute_from_command_line
 from django.tasks import task
 from django.utils import timezone
-
-import shop
 
 MAX_ATTEMPTS = 10
 
@@ -23,7 +22,7 @@ if not settings.configured:
 
 
 @task
-def ship(reference, attempt=1):
+def ship(reference: str, attempt: int = 1) -> None:
     try:
         shop.ship(reference)
     except (OSError, shop.psycopg2.Error):
@@ -33,7 +32,7 @@ def ship(reference, attempt=1):
         ship.using(run_after=timezone.now() + timedelta(seconds=2**attempt)).enqueue(reference, attempt + 1)
 
 
-def enqueue(reference):
+def enqueue(reference: str) -> None:
     # A worker imports the task by the name of its module, which must not be `__main__`.
     import jobs
 
