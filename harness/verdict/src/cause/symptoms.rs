@@ -1,6 +1,7 @@
 //! Says what has gone wrong in a window. The causes explain these symptoms.
 
 use rehearsal_core::normalized::Verb;
+use rehearsal_manifest::presets::Shape;
 
 use super::suspects::{Suspects, has_call};
 use crate::compare::{Difference, DifferenceKind, Direction, Extra};
@@ -138,7 +139,8 @@ fn claim<'a>(suspects: &Suspects<'a, '_>) -> Option<&'a FlowCall> {
 }
 
 /// Returns the delivery of a job that is stuck after a long downtime of its worker or its broker.
-/// These faults are tested at only one point, so their window does not reach back to the delivery.
+/// These faults are tested at only one point, so their window does not reach back to the delivery. Nor
+/// does that of a crash late in a job, whose library is known to leave the job claimed.
 fn abandoned_delivery<'a>(suspects: &Suspects<'a, '_>) -> Option<&'a FlowCall> {
     let mut done = suspects.done.iter().copied();
     let delivery = done.rfind(|call| call.kind == CallKind::Receive)?;
@@ -148,6 +150,13 @@ fn abandoned_delivery<'a>(suspects: &Suspects<'a, '_>) -> Option<&'a FlowCall> {
         // The test of an outage ends with a new message, which has a delivery of its own.
         FaultKind::Outage => {
             later <= 1 && suspects.target()?.call.dependency == delivery.call.dependency
+        }
+        // Django's worker commits its claim after the call that delivers the task.
+        FaultKind::Kill => {
+            let known = suspects
+                .flow
+                .known_window(Shape::ClaimNotReleased, delivery);
+            later == 0 && known.is_some()
         }
         _ => false,
     };
