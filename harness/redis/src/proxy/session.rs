@@ -23,6 +23,7 @@ pub(super) enum Handling {
 
 /// The state of one connection.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(super) struct Session {
     is_resp3: bool,
     /// Whether the client only asks for slots to learn if the server is a cluster, and works without one.
