@@ -112,6 +112,10 @@ impl Search<'_> {
         {
             return;
         }
+        if has_too_many_values(bytes) {
+            self.record_embedded(bytes, pipeline);
+            return;
+        }
         if let Ok(value @ (Value::Object(_) | Value::Array(_) | Value::String(_))) =
             serde_json::from_slice::<Value>(bytes)
         {
@@ -284,6 +288,13 @@ impl Search<'_> {
     }
 }
 
+/// Returns whether `bytes` look like JSON with more than [`MAX_VALUES`] values. A parsed value takes about
+/// thirty times the memory of its text, and the search could not inspect all of it.
+fn has_too_many_values(bytes: &[u8]) -> bool {
+    let mut separators = bytes.iter().filter(|byte| **byte == b',');
+    matches!(bytes.trim_ascii_start(), [b'[' | b'{', ..]) && separators.nth(MAX_VALUES).is_some()
+}
+
 /// Returns whether `id` occurs in `bytes` on its own, and not only as a part of a longer ID.
 ///
 /// - A number must have no digit or letter on either side: `123456` is not in `a1234567`.
@@ -342,7 +353,7 @@ fn describe_bytes(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
     {
         return format!("{text:?} ({message})");
     }
-    if depth < MAX_DEPTH {
+    if depth < MAX_DEPTH && !has_too_many_values(bytes) {
         match serde_json::from_slice::<Value>(bytes) {
             Ok(value @ (Value::Object(_) | Value::Array(_))) => {
                 let json = describe_json(known, &value, depth);

@@ -85,7 +85,9 @@ impl HandledRequest {
         let query = self.request.query.as_deref().unwrap_or_default();
         let body = String::from_utf8_lossy(&self.request.body);
         let mut hasher = DefaultHasher::new();
-        mask_timestamps(&format!("{method} {path}?{query} {body}")).hash(&mut hasher);
+        for part in [method.as_str(), path, query, &body] {
+            mask_timestamps(part).hash(&mut hasher);
+        }
         format!("{:016x}", hasher.finish())
     }
 

@@ -133,3 +133,11 @@ fn limits_search_depth() {
     }
     assert!(find(&known(), &Root::Body, wrapped.as_bytes()).is_empty());
 }
+
+#[test]
+fn json_with_too_many_values_is_searched_as_text() {
+    let export = |rows| format!(r#"[{}"{JOB}"]"#, "0,".repeat(rows));
+    let is_exact = |rows| find(&known(), &Root::Body, export(rows).as_bytes())[0].exact;
+    assert!(is_exact(10));
+    assert!(!is_exact(MAX_VALUES + 1));
+}
