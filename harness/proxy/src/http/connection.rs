@@ -122,22 +122,10 @@ impl<D: Dialect> Connection<D> {
                     (request, rest)
                 }
                 Incoming::Request(..) => {
-                    let malformed = MalformedHttp::BodyTooLong;
-                    client.reject(&malformed).await;
-                    return ConnectionEnd::with_close(format!(
-                        "the proxy rejected the request: {malformed}"
-                    ));
+                    return self.reject(client, &MalformedHttp::BodyTooLong).await;
                 }
                 Incoming::Disconnected => return ConnectionEnd::client_closed(),
-                Incoming::Malformed(malformed) => {
-                    if matches!(malformed, MalformedHttp::Http2 | MalformedHttp::Tls) {
-                        self.context.proxy.report_refusal(&malformed);
-                    }
-                    client.reject(&malformed).await;
-                    return ConnectionEnd::with_close(format!(
-                        "the proxy rejected the request: {malformed}"
-                    ));
-                }
+                Incoming::Malformed(malformed) => return self.reject(client, &malformed).await,
             };
             // A killed process can leave a request in its socket buffer. Such a request does not
             // count as a call.
@@ -173,6 +161,14 @@ impl<D: Dialect> Connection<D> {
                 );
             }
         }
+    }
+
+    async fn reject(&self, client: &mut Client, malformed: &MalformedHttp) -> ConnectionEnd {
+        if malformed.is_limit_of_proxy() {
+            self.context.proxy.report_refusal(malformed);
+        }
+        client.reject(malformed).await;
+        ConnectionEnd::with_close(format!("the proxy rejected the request: {malformed}"))
     }
 
     /// Prepares a request for a dependency that uses TLS. Sets `Host` to the name on the

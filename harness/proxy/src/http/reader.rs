@@ -33,9 +33,11 @@ pub(crate) enum MalformedHttp {
     Tls,
     #[error("malformed HTTP/1.1 message: {0}")]
     Syntax(httparse::Error),
-    #[error("the headers are longer than {MAX_HEAD_LEN} bytes")]
+    #[error("there are more headers than the limit of {MAX_HEADERS}")]
+    TooManyHeaders,
+    #[error("the headers are longer than the limit of {} KiB", MAX_HEAD_LEN >> 10)]
     HeadTooLong,
-    #[error("the body is longer than {MAX_BODY_LEN} bytes and cannot be streamed")]
+    #[error("the body is longer than the limit of {} MiB, and cannot be streamed", MAX_BODY_LEN >> 20)]
     BodyTooLong,
     #[error("the Content-Length header is not a single number")]
     Length,
@@ -50,11 +52,26 @@ pub(crate) enum MalformedHttp {
 }
 
 impl MalformedHttp {
+    fn from_parser(error: httparse::Error) -> Self {
+        match error {
+            httparse::Error::TooManyHeaders => Self::TooManyHeaders,
+            error => Self::Syntax(error),
+        }
+    }
+
+    /// Returns whether a real server may accept the message, so that the system is not to blame.
+    pub(crate) fn is_limit_of_proxy(&self) -> bool {
+        matches!(
+            self,
+            Self::Http2 | Self::Tls | Self::TooManyHeaders | Self::HeadTooLong | Self::BodyTooLong
+        )
+    }
+
     /// Returns the status code for the error response.
     pub(crate) fn status(&self) -> u16 {
         match self {
             Self::Http2 => 505,
-            Self::HeadTooLong => 431,
+            Self::HeadTooLong | Self::TooManyHeaders => 431,
             Self::BodyTooLong => 413,
             Self::Encoding => 501,
             Self::Tls
@@ -247,7 +264,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let mut slots = [MaybeUninit::uninit(); MAX_HEADERS];
         let mut parsed = httparse::Request::new(&mut []);
         let parse = parsed.parse_with_uninit_headers(&self.buffer, &mut slots);
-        let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::Syntax)? else {
+        let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::from_parser)? else {
             return self.check_head_length().map(|()| None);
         };
         let headers = Headers::from_parsed(parsed.headers, length);
@@ -284,7 +301,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let parser = httparse::ParserConfig::default();
         let parse =
             parser.parse_response_with_uninit_headers(&mut parsed, &self.buffer, &mut slots);
-        let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::Syntax)? else {
+        let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::from_parser)? else {
             return self.check_head_length().map(|()| None);
         };
         let headers = Headers::from_parsed(parsed.headers, length);

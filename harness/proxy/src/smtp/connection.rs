@@ -207,6 +207,8 @@ impl Connection {
         }
         let recipients = self.recipients.take().unwrap_or_default();
         if data.len() > MAX_MAIL_LEN {
+            let reason = "the mail is larger than the limit of 32 MiB";
+            self.context.proxy.report_refusal(&reason);
             return self.respond("552 the mail is larger than 32 MiB").await;
         }
         let proxy = &self.context.proxy;

@@ -121,6 +121,33 @@ async fn serves_content_by_message_or_job() {
 }
 
 #[tokio::test]
+async fn long_upload_is_logged_as_its_digest_and_stored_whole() {
+    const LEN: usize = 65 << 20;
+    let upload = |path, store| Route {
+        store,
+        ..route("*", path, 200, ReplyBody::Empty)
+    };
+    let routes = [upload("/exports", false), upload("/files/{job}", true)];
+    let routes = routes.map(|route| StubRoute::new(route, &|_| None).unwrap());
+    let log = Log::default();
+    let sink = Arc::clone(&log);
+    let record = move |handled: &HandledRequest| sink.lock().unwrap().push(handled.clone());
+    let stub = Stub::start(routes.into(), Arc::new(TestContents), record);
+    let stub = stub.await.unwrap();
+    let url = |path| format!("http://{}/{path}", stub.address());
+    for path in ["exports", "files/a"] {
+        let reply = client().put(url(path)).body(vec![0; LEN]).send();
+        assert_eq!(reply.await.unwrap().status(), 200);
+    }
+    let stored = client().get(url("files/a")).send().await.unwrap();
+    assert_eq!(stored.bytes().await.unwrap().len(), LEN);
+    let digest = rehearsal_core::state::digest(&vec![0; LEN][..]).unwrap();
+    for handled in &log.lock().unwrap()[..2] {
+        assert!(handled.request.body.starts_with(digest.as_bytes()));
+    }
+}
+
+#[tokio::test]
 async fn records_writes_per_job_before_replying() {
     let (stub, log) = stub().await;
     let url = format!("http://{}/mails", stub.address());

@@ -17,7 +17,9 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use rehearsal_core::text::hex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -31,7 +33,9 @@ pub use self::routes::{RouteError, StubRoute};
 pub use self::sns::is_for_sns;
 use super::Server;
 use crate::http::HttpRequest;
+use crate::http::body::{BodyDecoder, BodyDigest};
 use crate::http::client::{Client, ClientClose, Incoming};
+use crate::http::reader::{MAX_BODY_LEN, ReadError};
 use crate::intercept::CloseMode;
 
 /// A running stub.
@@ -161,19 +165,52 @@ impl Drop for Stub {
     }
 }
 
+/// Reads the `rest` of a body that is too long to search. Returns the whole body if `is_kept`, and a text
+/// with its length and digest, which takes its place everywhere else.
+async fn read_long_body(
+    client: &mut Client,
+    prefix: &Bytes,
+    mut rest: BodyDecoder,
+    is_kept: bool,
+) -> Result<(Option<Bytes>, Bytes), ReadError> {
+    let mut digest = BodyDigest::new(prefix);
+    let mut content = is_kept.then(|| prefix.to_vec());
+    while let Some(piece) = client.read_body_piece(&mut rest).await? {
+        digest.update(&piece);
+        if let Some(content) = &mut content {
+            content.extend_from_slice(&piece);
+        }
+    }
+    let (len, sha256) = digest.finish();
+    let text = format!("{len} bytes, sha256:{}", hex(&sha256));
+    Ok((content.map(Bytes::from), text.into()))
+}
+
 async fn serve(stream: TcpStream, closing: CancellationToken, service: Arc<Service>) {
     let mut client = Client::new(stream.into(), closing);
     let close = loop {
-        let request = match client.next_complete_request().await {
-            Incoming::Request(request, _) => request,
+        let (request, rest) = match client.next_request(MAX_BODY_LEN).await {
+            Incoming::Request(request, rest) => (request, rest),
             Incoming::Disconnected => break ClientClose::Disconnected,
             Incoming::Malformed(malformed) => {
                 client.reject(&malformed).await;
                 break ClientClose::Disconnect(CloseMode::Close);
             }
         };
-        let recorded: HttpRequest = request.to_recorded();
+        let mut recorded: HttpRequest = request.to_recorded();
+        let mut summary = None;
+        if let Some(rest) = rest {
+            let is_stored = service.routes.is_stored(&recorded);
+            let Ok((content, digest)) =
+                read_long_body(&mut client, &request.body, rest, is_stored).await
+            else {
+                break ClientClose::Disconnected;
+            };
+            recorded.body = content.unwrap_or_else(|| digest.clone());
+            summary = Some(digest);
+        }
         let outcome = service.routes.outcome(&recorded);
+        recorded.body = summary.unwrap_or(recorded.body);
         service.log.record_request(recorded, &outcome);
         let keep_alive = request.keep_alive();
         if !client.send(&outcome.response, &request, keep_alive).await {

@@ -190,15 +190,24 @@ impl Routes {
         self.store.copy_from(&saved.store);
     }
 
-    pub(super) fn outcome(&self, request: &HttpRequest) -> RouteOutcome {
-        let matched = self.declared.iter().find_map(|stub_route| {
+    fn find(&self, request: &HttpRequest) -> Option<(&StubRoute, Captures)> {
+        self.declared.iter().find_map(|stub_route| {
             let route = &stub_route.route;
             let method = route.method == "*" || route.method == request.method;
             method.then(|| {
                 match_path(&route.path, &request.path).map(|captures| (stub_route, captures))
             })?
-        });
-        match matched {
+        })
+    }
+
+    /// Returns whether a later request can read the body of `request`.
+    pub(super) fn is_stored(&self, request: &HttpRequest) -> bool {
+        self.find(request)
+            .is_some_and(|(stub_route, _)| stub_route.route.store)
+    }
+
+    pub(super) fn outcome(&self, request: &HttpRequest) -> RouteOutcome {
+        match self.find(request) {
             Some((stub_route, captures)) => {
                 let outcome = self.apply_route(stub_route, &captures, request);
                 let key = stub_route
