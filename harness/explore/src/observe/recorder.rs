@@ -18,6 +18,7 @@ use rehearsal_verdict::model::routine::Routine;
 use rehearsal_verdict::recording::control::{
     Control, ControlId, FurtherControls, Unavailable, Variant,
 };
+use rehearsal_verdict::timing::progress::Loops;
 use rehearsal_verdict::{Journal, JudgeError, Recording, Request};
 use tokio::sync::watch;
 
@@ -112,6 +113,8 @@ impl Recorder {
         let flow = flows.find(|flow| !behavior.reuse.kinds.contains(&flow.kind));
         let flow = flow.unwrap_or(&behavior.flows[0]);
         context.housekeeping = Arc::new(sweepers::housekeeping(afterward, flow));
+        let workloads = behavior.baseline.workloads.values();
+        context.loops = Arc::new(Loops::new(workloads.map(|one| &one.runs[0].calls[..])));
         context.has_no_sweeper =
             context.stride == Stride::Fast && !is_suspected(&manifest, afterward, flow);
         let mut routine = (*context.routine()).clone();
@@ -250,6 +253,7 @@ pub(crate) fn new_context(
         },
         timings: Timings::new(request.measures_cpu),
         housekeeping: Arc::default(),
+        loops: Arc::default(),
         has_no_sweeper: false,
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
         refused_connections: Refusals::default(),

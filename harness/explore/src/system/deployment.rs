@@ -32,6 +32,7 @@ use rehearsal_verdict::timing::finish::{
     skipping_poll_interval,
 };
 use rehearsal_verdict::timing::horizon::{Age, LATE, horizon};
+use rehearsal_verdict::timing::progress::{Loops, Progress};
 use rehearsal_verdict::{FaultKind, Request};
 use tokio::sync::{Notify, watch};
 
@@ -71,6 +72,8 @@ pub(crate) struct Context {
     pub(crate) timings: Timings,
     /// Empty until the first control runs are over.
     pub(crate) housekeeping: Arc<Housekeeping>,
+    /// Empty until the first control runs are over.
+    pub(crate) loops: Arc<Loops>,
     /// Whether a wait may leap to its end once no work is pending. See [`rehearsal_verdict::behavior::sweepers`].
     pub(crate) has_no_sweeper: bool,
     pub(crate) starts: StartLimit,
@@ -222,6 +225,7 @@ impl Context {
             withholding: RefCell::default(),
             stride: self.stride,
             housekeeping: Arc::clone(&self.housekeeping),
+            loops: Arc::clone(&self.loops),
             has_hurried: Cell::new(false),
             is_race: load.is_race,
             is_control: false,
@@ -315,6 +319,7 @@ pub(crate) struct Deployment {
     withholding: RefCell<BTreeSet<u32>>,
     stride: Stride,
     housekeeping: Arc<Housekeeping>,
+    loops: Arc<Loops>,
     /// Whether a fast wait has begun.
     has_hurried: Cell<bool>,
     /// See [`Load::is_race`].
@@ -843,7 +848,13 @@ impl Deployment {
         let clock = self.rehearsal().timekeeper().time().clock();
         // The number of rounds in which a process was computing. Each counts as progress.
         let mut computed = 0;
+        let loops = (!self.is_control).then(|| Arc::clone(&self.loops));
+        let mut progress = Progress::new(self.messages, loops);
         loop {
+            progress.update(&self.calls().answered, &self.routine());
+            if let Some(round) = progress.last_round() {
+                self.disturbed.update(|disturbed| disturbed.max(round));
+            }
             // On a slow machine, a job can be silent for much longer than in the control runs.
             if clock.is_some_and(|clock| clock.is_computing()) {
                 self.disturb();
@@ -863,7 +874,7 @@ impl Deployment {
                 limit.check(
                     pending,
                     activity.calls.most_starts(),
-                    activity.progress(self.messages) + computed,
+                    progress.count() + computed,
                     activity.now,
                 )
             });

@@ -1,6 +1,6 @@
 //! What the processes of a deployment are doing at one moment, judged from their calls.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rehearsal_core::evidence::{AnsweredCall, Hit, Moment, SurveyedCall};
@@ -172,21 +172,6 @@ impl Activity<'_> {
     /// Returns whether the same messages keep coming back, as after a `basic.nack` without a delay.
     pub fn is_redelivering(&self, messages: usize) -> bool {
         is_redelivery_loop(&self.calls.answered, messages)
-    }
-
-    /// Counts the work so far. Repeating a call more often than there are `messages` does not
-    /// count, because a retry loop would otherwise look like progress.
-    pub fn progress(&self, messages: usize) -> usize {
-        let mut counts = HashMap::new();
-        for work in self
-            .calls
-            .answered
-            .iter()
-            .filter(|call| self.routine.is_work(call))
-        {
-            *counts.entry(&work.call.normalized).or_insert(0) += 1;
-        }
-        counts.values().map(|count| messages.min(*count)).sum()
     }
 
     /// Returns whether a process may have a timer that has not fired yet. Such a process gets no
@@ -686,17 +671,6 @@ mod tests {
         assert!(!has_received(2, call("UPDATE", 200)));
         assert!(!has_received(2, receive(50)));
         assert!(!has_received(1, receive(200)));
-    }
-
-    #[test]
-    fn retry_loop_is_not_progress() {
-        let retries = [200, 300, 400].map(|millis| call("INSERT", millis));
-        let progress = |messages| {
-            ask(&calls(&[], &retries), 500, |activity| {
-                activity.progress(messages)
-            })
-        };
-        assert_eq!([progress(1), progress(2)], [1, 2]);
     }
 
     #[test]

@@ -5,3 +5,4 @@ pub mod activity;
 pub mod finish;
 pub mod horizon;
 pub mod late;
+pub mod progress;
