@@ -259,6 +259,40 @@ impl Trace {
         self
     }
 
+    /// Leaves out the points of each call with more than `max_rounds`, except in its first and last `kept` rounds.
+    /// The remaining points merge as they did before.
+    pub(crate) fn without_inner_rounds(&self, max_rounds: u32, kept: u32) -> Self {
+        let points = self.steps.iter().map(|step| &step.point);
+        // A later round replaces an earlier one.
+        let rounds: HashMap<_, _> = points
+            .map(|point| ((&point.process, &point.call, point.reply), point.nth))
+            .collect();
+        let mut left_out: HashMap<&CrashPoint, (Option<&CrashPoint>, bool)> = HashMap::new();
+        let mut steps = Vec::new();
+        for step in &self.steps {
+            let point = &step.point;
+            let previous = step.follows.as_ref();
+            let bridge = previous.and_then(|previous| left_out.remove(previous));
+            let (follows, has_idle_write) = bridge.unwrap_or((previous, false));
+            let follows_idle_write = step.follows_idle_write || has_idle_write;
+            let last = rounds[&(&point.process, &point.call, point.reply)];
+            if last > max_rounds && point.nth > kept && point.nth + kept <= last {
+                left_out.insert(point, (follows, follows_idle_write));
+            } else {
+                steps.push(Step {
+                    follows: follows.cloned(),
+                    follows_idle_write,
+                    ..step.clone()
+                });
+            }
+        }
+        Self {
+            steps,
+            irregular: self.irregular.clone(),
+            idle_writes: self.idle_writes.clone(),
+        }
+    }
+
     pub(crate) fn points(&self) -> Vec<CrashPoint> {
         self.steps.iter().map(|step| step.point.clone()).collect()
     }
@@ -417,6 +451,20 @@ mod tests {
         let groups = trace.groups(&"worker".into(), merge);
         let first = groups.iter().map(|group| group[0].location(&[]));
         first.collect::<Vec<_>>().join(", ").replace('"', "")
+    }
+
+    #[test]
+    fn points_merge_across_the_rounds_that_are_left_out() {
+        let shortened = |name| {
+            let names = [&["A"][..], &[name; 6], &["B"]].concat();
+            let trace = trace_with(&Routine::default(), &calls(&names), None);
+            tested(&trace.without_inner_rounds(5, 1), Merge::Fully)
+        };
+        assert_eq!(shortened("read"), "before A, after A, after B");
+        assert_eq!(
+            shortened("W"),
+            "before A, after A, after W, before W (call 6), after W (call 6), after B"
+        );
     }
 
     #[test]

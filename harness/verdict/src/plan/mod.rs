@@ -51,6 +51,10 @@ impl TestPlan {
     ) -> Self {
         let manifest = scope.manifest;
         let request = scope.request;
+        let traces: BTreeMap<&Load, Traces> = traces
+            .iter()
+            .map(|(load, traces)| (load, selection::shorten_loops(traces, load, request)))
+            .collect();
         let mut idle = idle_points(scope);
         let mut tests = Vec::new();
         for flow in &flows {

@@ -17,11 +17,13 @@ use rehearsal_core::normalized::Signature;
 use rehearsal_manifest::sample::is_sample;
 
 use crate::fault;
+use crate::fault::planner::Traces;
 use crate::fault::spot::{Spot, Worth, has_effect, is_library};
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Flow, FlowCall};
-use crate::model::point::{CrashPoint, TestCase};
+use crate::model::point::{CrashPoint, Load, TestCase};
 use crate::model::request::Request;
+use crate::model::trace::Trace;
 use crate::plan::TestPlan;
 
 /// A fault in the second round of a loop already leaves a part of the work done.
@@ -31,6 +33,29 @@ const MIN_LOOP_ROUNDS: usize = 8;
 /// Two routes can begin with the same query, and each handle its errors in its own way. Calls that more routes
 /// share come from middleware.
 const MIN_SHARING_ROUTES: usize = 3;
+
+/// A loop with more rounds has crash points only in its first and last [`KEPT_ROUNDS`].
+const MAX_PLANNED_ROUNDS: u32 = 100;
+/// Enough that each test which [`reduce`] keeps has its neighbors.
+const KEPT_ROUNDS: u32 = MAX_SAMPLED_ROUNDS + 2;
+
+/// Leaves out the points of very long loops whose tests [`reduce`] would remove. The planning of each point
+/// looks at all calls of the job, so its time would grow with the square of their number.
+pub(super) fn shorten_loops(traces: &Traces, load: &Load, request: &Request) -> Traces {
+    let is_reduced = request.each_site && !request.each_call && !request.thorough;
+    let shorten = |trace: &Trace| {
+        if is_reduced && load.messages == 1 {
+            trace.without_inner_rounds(MAX_PLANNED_ROUNDS, KEPT_ROUNDS)
+        } else {
+            trace.clone()
+        }
+    };
+    Traces {
+        first_message: shorten(&traces.first_message),
+        all_messages: shorten(&traces.all_messages),
+        has_files: traces.has_files,
+    }
+}
 
 /// Removes the tests that rarely show anything that the others do not.
 pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
