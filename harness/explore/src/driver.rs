@@ -193,7 +193,9 @@ fn run(
         )?;
         let mut batches = std::mem::take(&mut first.batches);
         batches.append(&mut resumed);
+        let computation = interrupt.computation();
         let done = carry_over(&mut batches, environment.manifest()).into_iter();
+        drop(computation);
         let done: Outcomes = done.map(|outcome| (outcome.test.key(), outcome)).collect();
         let kept = batches.iter().flat_map(|batch| &batch.tests);
         for run in kept.flat_map(|recorded| &recorded.first.run) {
@@ -262,14 +264,17 @@ fn prepare(
         ..
     } = first;
     let prepare = || {
+        let computation = interrupt.computation();
         let mut behavior = Behavior::new(context.manifest(), &recording, baseline?)?;
         let concurrent = add_concurrent_runs(&mut behavior, &recording)?;
         let mut recorder = Arc::new(Recorder::new(context, behavior, &recording, &afterward));
+        drop(computation);
         for load in concurrent {
             record_concurrent_runs(&mut recorder, &load, &mut recording, interrupt)?;
         }
         let file_access = recorder.context.environment.file_access();
         recording.file_access.extend(file_access);
+        let _computation = interrupt.computation();
         let plan = recorder.behavior.plan(&recording.file_access)?;
         Ok((recorder, plan))
     };
@@ -536,10 +541,12 @@ impl Run<'_> {
         // If no test has run, the control runs need not be judged a second time.
         let mut unchanged = (self.total == 0).then_some(plan);
         let mut analysis = loop {
+            let computation = interrupt.computation();
             let mut analysis = match unchanged.take() {
                 Some(plan) => judge_tests(behavior, plan, self.recording),
                 None => analyze(context.manifest(), self.recording)?,
             };
+            drop(computation);
             let mut has_more = false;
             for missing in std::mem::take(&mut analysis.missing) {
                 has_more |= self.supply(missing, interrupt)?;

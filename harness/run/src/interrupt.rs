@@ -1,11 +1,23 @@
 //! Turns SIGINT, SIGTERM and SIGHUP into a value that tasks can await.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 use std::{fmt, fs, io};
 
 use nix::sys::signal::Signal::SIGHUP;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
+
+use crate::Exit;
+
+/// How long a [`Computation`] may go on after a signal. Most end sooner, and the run then stops in order.
+const COMPUTATION_GRACE: Duration = Duration::from_millis(500);
+
+/// Marks code that does not look at the [`Interrupt`], until this is dropped. See [`Interrupt::computation`].
+#[must_use = "the computation ends when this is dropped"]
+pub struct Computation {
+    _alive: Arc<()>,
+}
 
 /// A shared request to stop the run.
 #[derive(Clone)]
@@ -13,6 +25,8 @@ pub struct Interrupt {
     level: watch::Sender<u8>,
     /// See [`Self::or_when`].
     condition: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
+    /// The latest [`Computation`].
+    computation: watch::Sender<Weak<()>>,
 }
 
 impl fmt::Debug for Interrupt {
@@ -35,6 +49,7 @@ impl Interrupt {
         Self {
             level: watch::Sender::new(0),
             condition: None,
+            computation: watch::Sender::new(Weak::new()),
         }
     }
 
@@ -43,9 +58,26 @@ impl Interrupt {
     #[must_use]
     pub fn or_when(&self, condition: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
-            level: self.level.clone(),
             condition: Some(Arc::new(condition)),
+            ..self.clone()
         }
+    }
+
+    /// Begins a computation that cannot be cancelled, and that leaves nothing behind which the watchdog does
+    /// not clean up. If a signal arrives during it, and it does not end at once, the process exits.
+    pub fn computation(&self) -> Computation {
+        let alive = Arc::new(());
+        self.computation.send_replace(Arc::downgrade(&alive));
+        Computation { _alive: alive }
+    }
+
+    /// Returns whether the current computation outlasts `grace`.
+    async fn is_stuck_after(&self, grace: Duration) -> bool {
+        let computation = self.computation.borrow().clone();
+        if computation.strong_count() > 0 {
+            tokio::time::sleep(grace).await;
+        }
+        computation.strong_count() > 0
     }
 
     /// Asks the run to stop. The first call cancels the current steps, and lets scenarios clean up
@@ -118,6 +150,9 @@ impl Interrupt {
                             () = wait_for_hangup(&mut hangup) => {}
                         }
                         interrupt.raise();
+                        if interrupt.is_stuck_after(COMPUTATION_GRACE).await {
+                            std::process::exit(Exit::Interrupted.code().into());
+                        }
                     }
                 });
             })?;
@@ -139,5 +174,26 @@ async fn wait_for_hangup(hangup: &mut Option<Signal>) {
             hangup.recv().await;
         }
         None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_computation_that_goes_on_is_stuck() {
+        let interrupt = Interrupt::new();
+        let is_stuck = || interrupt.is_stuck_after(Duration::from_millis(1));
+        assert!(!is_stuck().await);
+        let computation = interrupt.or_when(|| false).computation();
+        assert!(is_stuck().await);
+        // The report that follows an interrupt is not the computation that the user has interrupted.
+        let next = async {
+            drop(computation);
+            interrupt.computation()
+        };
+        let (was_stuck, _next) = tokio::join!(biased; is_stuck(), next);
+        assert!(!was_stuck);
     }
 }

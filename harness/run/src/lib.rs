@@ -19,7 +19,7 @@ mod spare_cpu;
 pub use exit::Exit;
 pub use hints::{command_line, explain_hints, quote};
 pub use host::{Host, HostError};
-pub use interrupt::Interrupt;
+pub use interrupt::{Computation, Interrupt};
 pub use keep::{Keep, KeepError};
 pub use origin::Origin;
 pub use rehearsal_core::run_directory::RunDirectory;

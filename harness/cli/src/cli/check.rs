@@ -25,6 +25,7 @@ pub(super) fn check(
     arguments: &CheckArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
+    let computation = console.interrupt.computation();
     let project = application
         .suite(&arguments.manifest.path())
         .map_err(CommandError::invalid)?;
@@ -44,6 +45,7 @@ pub(super) fn check(
             lint_errors.join("\n")
         )));
     }
+    drop(computation);
     let query_check = if arguments.only_static {
         QueryCheck::Skipped("`--static` was given".to_owned())
     } else {

@@ -379,7 +379,13 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
         ColorChoice::Always => console.color = Some(true),
         ColorChoice::Never => console.color = Some(false),
     }
-    let result = match arguments.command.unwrap_or(Command::Run(arguments.run)) {
+    let chosen = arguments.command.unwrap_or(Command::Run(arguments.run));
+    let only_computes = matches!(
+        chosen,
+        Command::Analyze(_) | Command::Merge(_) | Command::Show(_) | Command::Steps(_)
+    );
+    let _computation = only_computes.then(|| console.interrupt.computation());
+    let result = match chosen {
         Command::Run(arguments) => run::run(application, &arguments, console),
         Command::Explore(arguments) => explore::explore(application, &arguments, console),
         Command::Rollout(arguments) => rollout::rollout(application, &arguments, console),
@@ -404,6 +410,7 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
     };
     result.unwrap_or_else(|CommandError { exit, report }| {
         if exit != Exit::Passed {
+            let _computation = console.interrupt.computation();
             console.report(&report);
         }
         exit

@@ -21,6 +21,10 @@ use crate::{
 /// More suggestions than this are no longer a hint, but a list to study.
 const MAX_SUGGESTIONS: usize = 3;
 
+/// Only this many problems get suggestions. Each costs a search of the whole library, and a suite from
+/// another project can have thousands of undefined steps.
+const MAX_PROBLEMS_WITH_SUGGESTIONS: usize = 20;
+
 /// The validated scenarios of a run.
 pub struct Plan<W> {
     /// The scenarios in start order.
@@ -75,7 +79,11 @@ impl<W> Plan<W> {
             let (steps, found) = match_scenario(scenario, library);
             for problem in ignored_steps(scenario, library).into_iter().chain(found) {
                 if reported.insert((problem.location(), problem.kind.to_string())) {
-                    problems.push(with_suggestions(problem, scenario, &steps, library));
+                    problems.push(if problems.len() < MAX_PROBLEMS_WITH_SUGGESTIONS {
+                        with_suggestions(problem, scenario, &steps, library)
+                    } else {
+                        problem
+                    });
                 }
             }
             let info = Arc::new(info(ScenarioId(number), scenario, seed));

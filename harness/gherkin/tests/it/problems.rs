@@ -20,6 +20,20 @@ fn undefined_step_suggests_closest_definition() {
 }
 
 #[test]
+fn only_the_first_twenty_undefined_steps_get_suggestions() {
+    let scenario = "  Scenario: S\n    When for 2s nothing happens\n";
+    let count_help = |scenarios| {
+        let text = rejection(&format!("Feature: F\n{}", scenario.repeat(scenarios)));
+        assert!(
+            text.contains(&format!("found {scenarios} errors")),
+            "{text}"
+        );
+        text.matches("did you mean").count()
+    };
+    assert_eq!([count_help(2), count_help(25)], [2, 20]);
+}
+
+#[test]
 fn undefined_step_without_an_equivalent_lists_related_steps() {
     let _settings = snapshot_settings();
     insta::assert_snapshot!(
