@@ -31,6 +31,7 @@ use crate::run::tester::{Tested, Tester, run_concurrent};
 use crate::run::trial::{Inspection, Suspicion};
 use crate::saved::{self, Earlier, Saved};
 use crate::store::Store;
+use crate::system::budget::{ControlBudget, test_time};
 use crate::system::clock::now;
 use crate::system::deployment::Context;
 
@@ -179,8 +180,11 @@ fn run(
         on_progress(Progress::Recheck);
         recheck::check_reuse(environment, request, saved, earlier, interrupt)?;
     }
+    let tested = resumed.iter().flat_map(|batch| &batch.tests);
+    let mut begun: BTreeSet<Kind> = tested.map(|one| one.test.kind.clone()).collect();
     let (mut recording, batches, done, prepared) = loop {
         let reuse = earlier.as_ref().map(|earlier| &earlier.reuse);
+        begun.extend(reuse.iter().flat_map(|reuse| reuse.resumed.clone()));
         on_progress(Progress::Controls(
             reuse.filter(|_| request.job_names.is_empty()),
         ));
@@ -189,6 +193,7 @@ fn run(
             request,
             saved.as_ref().map(|saved| &saved.logs),
             earlier.as_ref(),
+            ControlBudget::new(request, started, begun.clone()),
             interrupt,
         )?;
         let mut batches = std::mem::take(&mut first.batches);
@@ -356,6 +361,7 @@ fn test(
     let controlled = loads.filter(|load| !behavior.reuse.covers(load)).count();
     let selected = plan.for_shard(request.shard);
     let settled = selected.len() - singles.len();
+    let limit = request.until.map(|limit| test_time(limit, control_time));
     let is_checked = !behavior.reuse.valid_kinds().is_empty();
     on_progress(Progress::Planned {
         plan: &plan,
@@ -366,7 +372,7 @@ fn test(
         // A test costs about as much as a control run. There are two of those for each workload, and
         // two without work.
         estimate: control_time.saturating_mul(count(singles.len())) / count(2 * controlled + 2),
-        limit: request.until,
+        limit,
     });
     let (sender, suspicions) = channel();
     let mut run = Run {
@@ -377,6 +383,7 @@ fn test(
         done: &done,
         log: OutcomeLog::create(&request.directory, &plan, context.manifest(), request.shard)?,
         started: now(),
+        limit,
         outcomes: Outcomes::new(),
         total: 0,
         suspicions,
@@ -439,6 +446,8 @@ struct Run<'a> {
     done: &'a Outcomes,
     log: OutcomeLog,
     started: Instant,
+    /// The time after which no more tests start.
+    limit: Option<Duration>,
     /// The outcomes of the tests that have run, according to the control runs at that time.
     outcomes: Outcomes,
     /// The number of tests that were meant to run.
@@ -486,7 +495,7 @@ impl Run<'_> {
         };
         rounds.push(repeats);
         let pool = Pool::default();
-        let deadline = request.until.map(|until| self.started + until);
+        let deadline = self.limit.map(|limit| self.started + limit);
         let on_progress = RefCell::new(&mut *self.on_progress);
         let environment = &self.recorder.context.environment;
         let on_tick = || {

@@ -30,7 +30,7 @@ use rehearsal_verdict::{
     Analysis, Effort, FaultKind, Journal, Mark, Outcome, Request, Severity, Summary,
 };
 
-use self::progress::ProgressPrinter;
+use self::progress::{ProgressPrinter, with_progress};
 use self::scope::{ScopeArguments, build_request};
 use super::console::columns;
 use super::merge::MergedShards;
@@ -169,6 +169,7 @@ pub(super) fn explore(
         run,
         accept_command: accept_command(&scope, system, &arguments.gate),
         evidence: Vec::from_iter(interruption),
+        is_bounded: request.until.is_some(),
         duration: started.elapsed(),
     };
     let exit = conclusion.write(gate, &info, &manifest, Some(options), console)?;
@@ -242,8 +243,8 @@ fn run_tests(
     let interrupt = console.interrupt.clone();
     let exploration = with_environment(suite, info, console, move |environment, console| {
         printer.set_bar(live.map(|stream| StatusBar::new(stream, columns)));
-        let exploration = run(environment, request, resumed, &interrupt, &mut |progress| {
-            printer.print(&progress, console);
+        let exploration = with_progress(&mut printer, console, |on_progress| {
+            run(environment, request, resumed, &interrupt, on_progress)
         })
         .map_err(|error| to_gate_error(&error, sql, prepared.accepted.is_some()))?;
         printer.set_bar(None);
@@ -314,11 +315,17 @@ fn print_results(
     let mut text = report.ending(&exploration.effort, sql);
     let planned = report.summary.tests().len();
     let untested = report.summary.not_run();
-    if untested > 0 && request.until.is_some() && !exploration.interrupted {
+    let postponed = exploration.plan.coverage.jobs.postponed().len();
+    if untested + postponed > 0 && request.until.is_some() && !exploration.interrupted {
         let command = resume_command(arguments, request);
+        let left = [
+            (untested > 0).then(|| format!("{untested} of {planned} tests")),
+            (postponed > 0).then(|| format!("all tests of {}", plural(postponed, "sample"))),
+        ];
+        let left = Vec::from_iter(left.into_iter().flatten()).join(", and ");
         let _ = writeln!(
             text,
-            "out of time: `--for` left out {untested} of {planned} tests; run them with `{command}`"
+            "out of time: `--for` left out {left}; run them with `{command}`"
         );
     }
     if arguments.timings {
@@ -392,6 +399,8 @@ struct Conclusion<'a> {
     accept_command: String,
     /// The problems that belong to no test.
     evidence: Vec<Evidence>,
+    /// Whether tests are missing on purpose, because of `--for`.
+    is_bounded: bool,
     duration: Duration,
 }
 
@@ -407,7 +416,8 @@ impl Conclusion<'_> {
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
         let is_complete = self.evidence.is_empty()
-            && self.report.summary.shortfall().is_none()
+            && (self.report.summary.shortfall().is_none()
+                || self.is_bounded && self.report.summary.obstacle().is_none())
             && !self.run.has_harness_error();
         let results =
             self.report
@@ -573,6 +583,7 @@ pub(super) fn merge(
         run,
         accept_command: accept_command(&scope, system, gate),
         evidence: problems,
+        is_bounded: false,
         duration,
     };
     conclusion.write(

@@ -36,13 +36,13 @@ use rehearsal_verdict::recording::control::{FaultFree, FirstControls, Purpose, V
 use rehearsal_verdict::timing::activity::is_started_up;
 use rehearsal_verdict::timing::finish::{Pace, TICK, poll_interval};
 use rehearsal_verdict::timing::horizon::LATE;
-use rehearsal_verdict::{Guarantee, Request};
+use rehearsal_verdict::{Guarantee, JudgeError, Request};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::ExploreError;
 use crate::observe::pair::{Aging, AgingRequest, Link, Pair, first_runs};
 use crate::observe::serial::{Setup, idle_setup, restart_all, start_all};
-use crate::system::clock::sleep;
+use crate::system::clock::{now, sleep};
 use crate::system::deployment::{Context, Deployment};
 use crate::system::timings::Part;
 
@@ -276,7 +276,11 @@ async fn run_pairs(
     link: Link,
 ) -> Vec<(Load, Result<Vec<FaultFree>, ExploreError>)> {
     let has_failed = Cell::new(false);
+    let budget = RefCell::new(context.budget.clone());
     let run = async |load: &Load, started: Option<Vec<Deployment>>| {
+        if !budget.borrow_mut().admit(load, now()) {
+            return (load.clone(), Err(JudgeError::Postponed.into()));
+        }
         let pair = Pair {
             context: context.clone(),
             load: load.clone(),
@@ -290,7 +294,9 @@ async fn run_pairs(
                 .await
                 .unwrap_or_else(|error| Err(RehearsalError::Thread(error).into()))
         };
-        if result.is_err() && !load.is_sample() {
+        if result.is_ok() {
+            budget.borrow_mut().record_success(load);
+        } else if !load.is_sample() {
             has_failed.set(true);
         }
         (load.clone(), result)

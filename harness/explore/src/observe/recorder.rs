@@ -28,6 +28,7 @@ use crate::observe::serial::{run_serial, run_with_stacks};
 use crate::observe::sweepers;
 use crate::saved::Earlier;
 use crate::source::{self, Files, TracedCall};
+use crate::system::budget::ControlBudget;
 use crate::system::deployment::Context;
 use crate::system::file_logs::FileLogs;
 use crate::system::on_demand::OnDemand;
@@ -256,6 +257,7 @@ pub(crate) fn new_context(
         loops: Arc::default(),
         has_no_sweeper: false,
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
+        budget: ControlBudget::default(),
         refused_connections: Refusals::default(),
         file_logs: None,
         on_demand: OnDemand::default(),
@@ -270,6 +272,7 @@ pub(crate) fn run_first_controls(
     request: &Request,
     file_logs: Option<&FileLogs>,
     earlier: Option<&Earlier<SavedJournal>>,
+    budget: ControlBudget,
     interrupt: &Interrupt,
 ) -> Result<(Context, FirstRuns), ExploreError> {
     if !environment.manifest().messages.can_be_submitted() {
@@ -281,6 +284,7 @@ pub(crate) fn run_first_controls(
     };
     let (mut context, sender) = new_context(environment, request);
     context.file_logs = file_logs.cloned();
+    context.budget = budget;
     let runs = attempt(&context, sender, earlier.cloned(), interrupt)?;
     let mut refusals = context.refused_connections.fatal();
     // The error of a run starts with its own refusals.

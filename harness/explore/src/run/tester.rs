@@ -131,7 +131,7 @@ impl Tester {
     }
 
     /// Runs tests in parallel and yields each outcome with its index. A test can come early if it fits a
-    /// deployment in `pool`, but with a `deadline` only within its round. No new test starts once
+    /// deployment in `pool`, but with a `deadline` only within its round. No second test starts once
     /// that has passed. An interrupt also cancels the running tests, because a wait for the
     /// horizon can take minutes.
     pub(crate) fn run_tests<'a>(
@@ -166,8 +166,11 @@ impl Tester {
             None => vec![tests().map(wait).collect()],
         };
         let mut unused_ids = last_index.unwrap_or_default() + 1..;
+        // Otherwise a short limit would keep each further run from getting anywhere.
+        let mut has_begun = false;
         let tasks = std::iter::from_fn(move || {
-            let is_over = self.interrupt.is_raised() || deadline.is_some_and(|end| now() >= end);
+            let is_late = has_begun && deadline.is_some_and(|end| now() >= end);
+            let is_over = self.interrupt.is_raised() || is_late;
             // Source lines take longer than a test, so they start before the last tests do.
             if (is_over || pending.iter().map(Vec::len).sum::<usize>() <= spare)
                 && let Some(kind) = self.failing_kinds().pop_first()
@@ -181,6 +184,7 @@ impl Tester {
             let needs: Vec<_> = waiting.map(|waiting| waiting.need.as_ref()).collect();
             let (position, ticket) = pool.admit(&needs, slots.get().min(cores))?;
             let Waiting { index, test, .. } = round?.remove(position);
+            has_begun = true;
             Some((index, Task::Test(Box::new(test.clone()), ticket)))
         });
         let jobs = tasks.map(move |(id, task)| {

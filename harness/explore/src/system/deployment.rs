@@ -36,6 +36,7 @@ use rehearsal_verdict::timing::progress::{Loops, Progress};
 use rehearsal_verdict::{FaultKind, Request};
 use tokio::sync::{Notify, watch};
 
+use crate::system::budget::ControlBudget;
 use crate::system::clock::{now, sleep, wall_time};
 use crate::system::file_logs::FileLogs;
 use crate::system::on_demand::OnDemand;
@@ -77,6 +78,7 @@ pub(crate) struct Context {
     /// Whether a wait may leap to its end once no work is pending. See [`rehearsal_verdict::behavior::sweepers`].
     pub(crate) has_no_sweeper: bool,
     pub(crate) starts: StartLimit,
+    pub(crate) budget: ControlBudget,
     pub(crate) refused_connections: Refusals,
     /// `None` if the results will not be saved.
     pub(crate) file_logs: Option<FileLogs>,

@@ -1,5 +1,6 @@
 //! Drives one running deployment, for a control run or a test.
 
+pub(crate) mod budget;
 pub(crate) mod clock;
 pub(crate) mod deployment;
 pub(crate) mod file_logs;

@@ -436,6 +436,7 @@ fn skipped(manifest: &Manifest, failed: &[(Load, JudgeError)]) -> Vec<SkippedSam
         job: job_of(manifest, load.kind.as_ref()).cloned(),
         reason: error.describe_for_sample(),
         is_certain: error.is_certain(),
+        is_postponed: matches!(error, JudgeError::Postponed),
     });
     samples.collect()
 }

@@ -89,6 +89,9 @@ pub enum JudgeError {
     /// The manifest has only samples, and none of them works.
     #[error("no sample works even without faults:\n{}", .0.iter().map(|sample| format!("`{}`: {}", sample.name, sample.reason)).collect::<Vec<_>>().join("\n"))]
     NoUsableSample(Vec<SkippedSample>),
+    /// The time limit has left the control runs of a sample to a later run.
+    #[error("`--for` left no time for its control runs")]
+    Postponed,
     /// `--point` names no test.
     #[error("no test has the ID `{0}`")]
     UnknownPoint(String),
@@ -140,6 +143,7 @@ impl JudgeError {
             | Self::NothingToCompare
             | Self::Unstable(_)
             | Self::NoUsableSample(_)
+            | Self::Postponed
             | Self::NoPoints(_) => Exit::Inconclusive,
         }
     }

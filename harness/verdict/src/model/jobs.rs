@@ -20,7 +20,7 @@ pub struct JobCoverage {
     pub is_selection: bool,
 }
 
-/// A sample that does not work even without faults.
+/// A sample that does not work even without faults, or that was not tried.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SkippedSample {
     pub name: String,
@@ -28,9 +28,18 @@ pub struct SkippedSample {
     pub reason: String,
     /// See [`JudgeError::is_certain`](crate::JudgeError::is_certain).
     pub is_certain: bool,
+    /// Whether the run had no time to try it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_postponed: bool,
 }
 
 impl JobCoverage {
+    /// Returns the names of the samples that `--for` has left to a later run.
+    pub fn postponed(&self) -> BTreeSet<&str> {
+        let postponed = self.skipped.iter().filter(|sample| sample.is_postponed);
+        postponed.map(|sample| sample.name.as_str()).collect()
+    }
+
     /// Returns each job type that never ran, with the reason.
     pub fn untested(&self) -> BTreeMap<&str, &str> {
         let mut jobs: BTreeMap<&str, &str> = self
@@ -101,6 +110,7 @@ mod tests {
             job: Some(job.to_owned()),
             reason: "fails".to_owned(),
             is_certain: true,
+            is_postponed: false,
         };
         JobCoverage {
             registered: ["ship", "refund", "mail"].map(str::to_owned).into(),

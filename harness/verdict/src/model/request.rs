@@ -64,7 +64,7 @@ pub struct Request {
     pub measures_cpu: bool,
     #[serde(skip)]
     pub keep: Keep,
-    /// A time limit, measured from the end of the control runs. No new test starts after it.
+    /// A time limit for the control runs and the tests together.
     #[serde(skip)]
     pub until: Option<Duration>,
     /// The number of tests to run in parallel.

@@ -218,6 +218,23 @@ impl<'a> GatedRun<'a> {
         self.outcomes.iter().any(|one| one.mark == Mark::Error)
     }
 
+    /// Returns whether `--for` has left some samples without control runs, so that the plan lacks their tests.
+    fn has_postponed(&self) -> bool {
+        !self.plan.coverage.jobs.postponed().is_empty()
+    }
+
+    /// Returns whether the plan has the tests of all jobs.
+    fn has_all_jobs(&self) -> bool {
+        self.jobs.is_empty() && !self.has_postponed()
+    }
+
+    /// Returns the job types that never ran, with the reason. Any may run for a sample that is postponed.
+    fn untested(&self) -> BTreeMap<&str, &str> {
+        let mut untested = self.plan.coverage.jobs.untested();
+        untested.retain(|_, _| !self.has_postponed());
+        untested
+    }
+
     /// Returns whether the options of the run ask for the tests of `trigger` in `process`.
     fn selects(&self, process: &str, trigger: Trigger) -> bool {
         let mut faults = std::iter::once(trigger.fault).chain(trigger.then);
@@ -230,6 +247,10 @@ impl<'a> GatedRun<'a> {
 
     /// Returns whether the run has all samples of the job type or the kind of message `action`.
     fn selects_action(&self, action: Option<&str>) -> bool {
+        let mut postponed = self.plan.coverage.jobs.postponed().into_iter();
+        if postponed.any(|sample| Some(action_of(sample)) == action) {
+            return false;
+        }
         let is_whole = |kind: &String| !is_sample(kind) || !self.jobs.contains(kind);
         let mut kinds = self.plan.flows.iter().flat_map(|flow| &flow.kind);
         self.jobs.is_empty()
@@ -246,9 +267,11 @@ impl<'a> GatedRun<'a> {
                 && flow.jobs().all(|named| named != job)
                 && self.selects_action(test.kind.as_deref().map(action_of))
         };
-        self.jobs.is_empty()
-            || self.jobs.iter().any(|name| name == job)
-            || self.plan.tests.iter().any(hits_it)
+        // A sample that is postponed may lead to any job or route.
+        !self.has_postponed()
+            && (self.jobs.is_empty()
+                || self.jobs.iter().any(|name| name == job)
+                || self.plan.tests.iter().any(hits_it))
     }
 
     /// Returns whether the run would have found damage that `trigger` causes in `process`. A shard
@@ -589,7 +612,7 @@ impl AcceptedFindings {
             &actions,
             &self.effects,
             run.plan,
-            run.jobs.is_empty(),
+            run.has_all_jobs(),
             count_entries,
         );
         let findings = self.findings.iter().map(|entry| {
@@ -706,7 +729,7 @@ impl AcceptedFindings {
         }
         result.lines.extend(effects);
         result.lines.extend(self.check_tested(run));
-        for (job, reason) in run.plan.coverage.jobs.untested() {
+        for (job, reason) in run.untested() {
             if !self.untested.contains(job) {
                 result.lines.push((
                     Status::Untested,
@@ -988,7 +1011,7 @@ impl AcceptedFindings {
                 let name = format!("`{trigger}` in `{process}`");
                 if !run.selects(process, *trigger) {
                     skipped.push(name);
-                } else if run.jobs.is_empty()
+                } else if run.has_all_jobs()
                     && !can_be_ruled_out(trigger.fault.class())
                     && !tested
                         .get(process)
@@ -1003,7 +1026,7 @@ impl AcceptedFindings {
                 }
             }
         }
-        skipped.extend((!run.jobs.is_empty()).then(|| "the other jobs".to_owned()));
+        skipped.extend((!run.has_all_jobs()).then(|| "the other jobs".to_owned()));
         if !skipped.is_empty() {
             let skipped = rehearsal_core::text::short_list(skipped);
             lines.push((
@@ -1070,7 +1093,7 @@ impl AcceptedFindings {
             .filter(|entry| !entry.faults.is_empty())
             .collect();
         for (process, triggers) in &mut self.tested {
-            triggers.retain(|trigger| !run.jobs.is_empty() || !run.selects(process, *trigger));
+            triggers.retain(|trigger| !run.has_all_jobs() || !run.selects(process, *trigger));
         }
         for (process, triggers) in run.tested() {
             self.tested.entry(process).or_default().extend(triggers);
@@ -1083,8 +1106,8 @@ impl AcceptedFindings {
         self.effects
             .extend(effects.filter(|effect| is_selected(effect)).cloned());
         self.untested
-            .retain(|job| !run.jobs.is_empty() && !coverage.jobs.explored.contains_key(job));
-        let untested = coverage.jobs.untested().into_keys();
+            .retain(|job| !run.has_all_jobs() && !coverage.jobs.explored.contains_key(job));
+        let untested = run.untested().into_keys();
         self.untested.extend(untested.map(str::to_owned));
         self.ignored = coverage.ignored.iter().cloned().collect();
     }

@@ -102,7 +102,7 @@ fn report(plan: &TestPlan, name: String, cells: &BTreeMap<FaultClass, Cell>) -> 
     let coverage = &plan.coverage;
     let mut skipped = coverage.jobs.skipped.iter();
     let is_doubtful = coverage.gaps.iter().any(Gap::prevents_pass)
-        || skipped.any(|sample| sample.job.as_ref() == Some(&name));
+        || skipped.any(|sample| sample.is_postponed || sample.job.as_ref() == Some(&name));
     let mut report = JobReport::default();
     for (class, cell) in cells {
         let (field, safety) = match class {

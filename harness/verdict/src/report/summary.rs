@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use indexmap::{IndexMap, IndexSet};
 use rehearsal_core::ids::RoleName;
+use rehearsal_core::text::plural;
 use rehearsal_run::{Exit, Shard};
 
 use crate::finding::diagram::diagrams;
@@ -136,6 +137,15 @@ impl<'a> Summary<'a> {
         if finished < planned {
             return Some(format!("only {finished} of {planned} tests ran"));
         }
+        let postponed = self.plan.coverage.jobs.postponed().len();
+        if postponed > 0 {
+            return Some(format!("`--for` left out {}", plural(postponed, "sample")));
+        }
+        self.obstacle()
+    }
+
+    /// Says why the run could not pass even with more time.
+    pub fn obstacle(&self) -> Option<String> {
         if let Some(gap) = self
             .plan
             .coverage
@@ -145,7 +155,7 @@ impl<'a> Summary<'a> {
         {
             return Some(gap.to_string());
         }
-        let is_empty = self.shard.is_none() && planned == 0;
+        let is_empty = self.shard.is_none() && self.tests().is_empty();
         is_empty.then(|| "none of the selected faults can happen in this system".to_owned())
     }
 

@@ -97,6 +97,7 @@ pub(in crate::cli) fn analyze(
         ),
     };
     let conclusion = Conclusion {
+        is_bounded: false,
         report,
         run,
         accept_command,

@@ -1,9 +1,11 @@
-//! Prints the progress of an exploration. With `--verbose`, it also prints each test, and each error as
-//! soon as a test shows it.
+//! Prints the progress of an exploration. Each error is named as soon as it is confirmed. With `--verbose`,
+//! each test is printed too.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
@@ -21,8 +23,49 @@ use crate::cli::Console;
 
 /// A whole row can fill a screen, and the finding shows it later.
 const MAX_SUSPICION_LEN: usize = 120;
-/// A log has no progress bar, so it gets a line after this many tests.
-const LOG_INTERVAL: usize = 25;
+/// A log has no progress bar, so it gets a line this often.
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
+const CONTROLS: &str = "running the system without faults";
+const RECHECK: &str = "checking the saved results with a control run for each job";
+
+/// Prints the events of `explore`. A second thread prints the lines of a log, because a control run or a test
+/// can go on for minutes without any event.
+pub(super) fn with_progress<T>(
+    printer: &mut ProgressPrinter<'_>,
+    console: &mut Console,
+    explore: impl FnOnce(&mut dyn FnMut(Progress<'_>)) -> T,
+) -> T {
+    let output = Mutex::new((printer, console));
+    let output = || output.lock().unwrap_or_else(PoisonError::into_inner);
+    let log = |elapsed| {
+        let (printer, console) = &mut *output();
+        console.print(&printer.log_line(elapsed).unwrap_or_default());
+    };
+    with_ticks(LOG_INTERVAL, log, || {
+        explore(&mut |progress| {
+            let (printer, console) = &mut *output();
+            printer.print(&progress, console);
+        })
+    })
+}
+
+/// Runs `work`, and meanwhile passes its duration so far to `on_tick` after each `interval`.
+fn with_ticks<T>(
+    interval: Duration,
+    on_tick: impl Fn(Duration) + Send,
+    work: impl FnOnce() -> T,
+) -> T {
+    let started = Instant::now();
+    std::thread::scope(|scope| {
+        let (_working, ended) = channel::<()>();
+        scope.spawn(move || {
+            while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                on_tick(started.elapsed());
+            }
+        });
+        work()
+    })
+}
 
 pub(super) struct ProgressPrinter<'a> {
     manifest: &'a Manifest,
@@ -37,6 +80,8 @@ pub(super) struct ProgressPrinter<'a> {
     /// The parts of the state that have been printed as unconfirmed.
     suspected: BTreeSet<String>,
     failed: usize,
+    /// What the exploration is doing, for the lines of a log. It is empty if nothing is in progress.
+    status: String,
 }
 
 impl<'a> ProgressPrinter<'a> {
@@ -56,6 +101,7 @@ impl<'a> ProgressPrinter<'a> {
             printed: BTreeSet::new(),
             suspected: BTreeSet::new(),
             failed: 0,
+            status: String::new(),
         }
     }
 
@@ -64,7 +110,13 @@ impl<'a> ProgressPrinter<'a> {
         self.bar = bar;
     }
 
-    pub(super) fn print(&mut self, progress: &Progress<'_>, console: &mut Console) {
+    /// Returns the line of progress for a log, unless there is a bar.
+    fn log_line(&self, elapsed: Duration) -> Option<String> {
+        (self.bar.is_none() && !self.status.is_empty())
+            .then(|| format!("after {} min: {}\n", elapsed.as_secs() / 60, self.status))
+    }
+
+    fn print(&mut self, progress: &Progress<'_>, console: &mut Console) {
         let text = match *progress {
             Progress::UnusableCache(error) => {
                 printable(&format!("warning: ignoring the saved results in {error}\n"))
@@ -73,9 +125,13 @@ impl<'a> ProgressPrinter<'a> {
                 "the results are not saved for later runs: {error}\n"
             )),
             Progress::Recheck => {
-                "checking the saved results with a control run for each job\n".to_owned()
+                RECHECK.clone_into(&mut self.status);
+                format!("{RECHECK}\n")
             }
-            Progress::Controls(reuse) => self.describe_controls(reuse),
+            Progress::Controls(reuse) => {
+                CONTROLS.clone_into(&mut self.status);
+                self.describe_controls(reuse)
+            }
             Progress::NoSourceLine(reason) => printable(&format!(
                 "a finding can lack its source line, because {reason}\n"
             )),
@@ -95,6 +151,7 @@ impl<'a> ProgressPrinter<'a> {
                 limit,
             } => {
                 self.plan = plan.clone();
+                self.status = format!("0 of {} tests", selected - reused - done);
                 self.update_bar(done, selected - reused, String::new());
                 let coverage = &plan.coverage;
                 let reuse = coverage.jobs.is_selection.then_some(&coverage.reuse);
@@ -118,6 +175,7 @@ impl<'a> ProgressPrinter<'a> {
             } => self.describe_test(outcome, done, total, remaining, console),
             Progress::Inspecting(inspection) => {
                 self.bar = None;
+                self.status.clear();
                 describe_inspection(inspection, self.manifest, self.sql)
             }
         };
@@ -139,12 +197,11 @@ impl<'a> ProgressPrinter<'a> {
 
     fn describe_controls(&self, reuse: Option<&Reuse>) -> String {
         let mut text = self.describe_reuse(reuse);
-        let status = "running the system without faults";
         match &self.bar {
             _ if reuse.is_some_and(|reuse| reuse.reruns.is_empty() && reuse.resumed.is_empty()) => {
             }
-            Some(bar) => bar.set_message(status),
-            None => _ = writeln!(text, "{status}"),
+            Some(bar) => bar.set_message(CONTROLS),
+            None => _ = writeln!(text, "{CONTROLS}"),
         }
         text
     }
@@ -206,12 +263,16 @@ impl<'a> ProgressPrinter<'a> {
         if self.bar.is_none() && done < total {
             let _ = write!(time, ", {left}");
         }
-        let mut text = format!(
+        let line = format!(
             "[{done:>3}/{total}] {}  {}  {}\n",
             painter.verdict(verdict, &format!("{:<12}", outcome.mark)),
             safe(&outcome.test.to_string()),
             painter.dim(&time),
         );
+        let (mut text, indent) = match self.sql {
+            SqlDetail::Full => (line, 10),
+            SqlDetail::Short => (String::new(), 0),
+        };
         // One test shows only a part of a window. The summary at the end has all of it.
         let mut errors = findings(&self.plan, std::slice::from_ref(outcome));
         errors.retain(|finding| {
@@ -226,22 +287,15 @@ impl<'a> ProgressPrinter<'a> {
             if !self.printed.contains(&finding.damage[0]) {
                 let title = painter.verdict(verdict, &safe(&format!("found: {}", finding.title)));
                 let rerun = safe(&self.rerun.command(&outcome.test));
-                let _ = writeln!(text, "{:10}{title}\n{:10}rerun: {rerun}", "", "");
+                let _ = writeln!(text, "{:indent$}{title}\n{:indent$}rerun: {rerun}", "", "");
             }
             self.printed.extend(finding.damage);
         }
         let failed = (self.failed > 0).then(|| format!("{} failed · ", self.failed));
         let status = failed.unwrap_or_default() + &left;
-        self.update_bar(done, total, status.clone());
-        match self.sql {
-            SqlDetail::Full => text,
-            SqlDetail::Short
-                if self.bar.is_none() && done < total && done.is_multiple_of(LOG_INTERVAL) =>
-            {
-                format!("{done} of {total} tests: {status}\n")
-            }
-            SqlDetail::Short => String::new(),
-        }
+        self.status = format!("{done} of {total} tests, {status}");
+        self.update_bar(done, total, status);
+        text
     }
 }
 
@@ -305,6 +359,15 @@ fn describe_inspection(inspection: &Inspection, manifest: &Manifest, sql: SqlDet
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ticks_come_while_the_work_is_blocked_and_end_with_it() {
+        let (sender, ticks) = channel();
+        let on_tick = move |elapsed| _ = sender.send(elapsed);
+        let wait = || [ticks.recv().unwrap(), ticks.recv().unwrap()];
+        let [first, second] = with_ticks(Duration::from_millis(1), on_tick, wait);
+        assert!(first < second);
+    }
 
     #[test]
     fn estimate_mentions_only_a_limit_that_it_exceeds() {

@@ -41,7 +41,7 @@ pub(super) struct ScopeArguments {
     /// This limit does not apply if --for is given.
     #[arg(long, value_name = "N", default_value_t = 400)]
     pairs: usize,
-    /// Stop starting new tests after this time, such as 10m
+    /// Stop starting control runs and tests after this time, such as 10m
     #[arg(long = "for", value_name = "TIME")]
     until: Option<String>,
     /// Whether to inject each fault once or on every attempt

@@ -6,6 +6,7 @@ use crate::compare::DifferenceKind::{self, Duplicate, Missing};
 use crate::for_tests::{after, failed, flow, outcome};
 use crate::model::fault_kind::FaultKind::{Kill, LongKill, Rejected, Unavailable};
 use crate::model::flow::Flow;
+use crate::model::jobs::SkippedSample;
 
 const MAIL: (DifferenceKind, &str) = (Duplicate, "partner/mail");
 const CHARGE: (DifferenceKind, &str) = (Duplicate, "partner/charges");
@@ -540,4 +541,37 @@ fn a_run_of_one_process_can_fix_its_findings() {
         ..fixed.run()
     };
     assert_eq!(accepted.check(&run).with_status(Fixed).count(), 1);
+}
+
+#[test]
+fn a_bounded_run_adds_its_findings_and_keeps_those_of_tests_that_did_not_run() {
+    let mut accepted = Explored::kills(&[("a", &[]), ("b", &[MAIL])]).accepted();
+    let mut bounded = Explored::kills(&[("a", &[CHARGE]), ("b", &[])]);
+    bounded.outcomes.pop();
+    accepted.accept(&bounded.run());
+    assert_eq!(accepted.findings.len(), 2);
+}
+
+#[test]
+fn a_postponed_sample_keeps_its_entries_and_is_not_a_blind_spot() {
+    let mut whole = Explored::kills(&[("a", &[MAIL])]);
+    whole.plan.coverage.effects.changed = [Effect {
+        kind: Some("ship".to_owned()),
+        state: "parcels".to_owned(),
+        ..Effect::default()
+    }]
+    .into();
+    let mut accepted = whole.accepted();
+    let mut bounded = Explored::kills(&[("b", &[])]);
+    bounded.plan.coverage.jobs.skipped.push(SkippedSample {
+        name: "ship#1".to_owned(),
+        job: Some("ship".to_owned()),
+        reason: String::new(),
+        is_certain: false,
+        is_postponed: true,
+    });
+    let result = accepted.check(&bounded.run());
+    assert!(result.lines.iter().all(|(status, _)| *status == Note));
+    accepted.accept(&bounded.run());
+    assert_eq!(accepted, whole.accepted());
 }
