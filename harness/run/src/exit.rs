@@ -53,7 +53,7 @@ impl Exit {
     /// Returns the description shown in `--help` and in reports.
     pub fn description(self) -> &'static str {
         match self {
-            Self::Passed => "all selected scenarios passed",
+            Self::Passed => "all selected tests passed, apart from warnings and accepted failures",
             Self::Failed => "the system violated an invariant or failed an assertion",
             Self::Invalid => "the command line, a feature file or the manifest is invalid",
             Self::HarnessError => "the harness or its environment failed",

@@ -13,6 +13,7 @@ use self::record::record;
 use super::{Application, CommandError, Console, MANIFEST, VerboseArgument};
 
 #[derive(Clone, Debug, Args)]
+#[command(mut_arg("verbose", |verbose| verbose.help("Show SQL statements in full")))]
 pub(super) struct InitArguments {
     #[command(flatten)]
     options: Options,

@@ -34,9 +34,7 @@ pub(super) struct SystemArguments {
     /// `driver`]
     #[arg(long, value_name = "DRIVER")]
     pub(super) driver: Option<DriverKind>,
-    /// Run the `prepare` commands and all tests, without reading or writing cached results
-    ///
-    /// An exploration then also repeats the tests of a run that was cut short.
+    /// Run the `prepare` commands and all tests, and remove any saved results of the same options
     #[arg(long)]
     pub(super) no_cache: bool,
 }
@@ -164,7 +162,7 @@ impl AcceptArguments {
 /// The `--deny` option of an exploration.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub(super) struct DenyArgument {
-    /// Fail an exploration for its warnings too, and not only for its errors
+    /// Fail for warnings too, and not only for its errors
     #[arg(long, value_name = "WHAT")]
     deny: Option<Denied>,
 }

@@ -141,6 +141,7 @@ impl RunResult {
                 "no test failed, but some damage showed once and not again"
             }
             Exit::Passed if self.is_exploration() => "the system survived every injected fault",
+            Exit::Passed => "all selected scenarios passed",
             exit => exit.description(),
         }
     }
