@@ -351,7 +351,7 @@ pub(crate) fn covers(entry: &str, address: &str) -> bool {
 
 /// Compiles an entry of `explore.ignore`. The entry covers the address that it names and everything
 /// inside. `*` matches any text.
-pub(super) fn compile(entry: &str) -> Regex {
+pub(crate) fn compile(entry: &str) -> Regex {
     let pattern = regex::escape(entry).replace(r"\*", ".*");
     Regex::new(&format!(r"(?s)^{pattern}(?:$|[./\[])")).expect("the entry is escaped")
 }

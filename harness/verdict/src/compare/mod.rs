@@ -26,7 +26,7 @@ pub use self::difference::{describe_all, ignore_hint, ignore_line};
 pub use self::expected::Comparison;
 pub(crate) use self::expected::Expected;
 pub(crate) use self::files::FileBookkeeping;
-pub(crate) use self::filter::{Filter, covers};
+pub(crate) use self::filter::{Filter, compile, covers};
 pub use self::item::State;
 pub use self::pattern::parse_time;
 pub(crate) use self::pattern::{skeleton, with_current_masks};

@@ -4,6 +4,7 @@
 //! first case. Points at which a fault has the same result form a *group*, which needs only one
 //! test. A *gap* tells the user what the plan cannot test.
 
+mod ignored;
 pub(crate) mod narrowing;
 pub(crate) mod observed;
 pub(crate) mod pairs;

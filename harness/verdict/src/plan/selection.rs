@@ -8,12 +8,14 @@
 //! | A call of a job that runs alike for several samples | The same, but for only one sample |
 //! | A call with which many routes begin | The same, but for only one route |
 //! | A call in a long loop | The same, but in only its first two rounds and its last |
+//! | A write to ignored state that is not a marker | Every fault but a race |
 //! | A write that fills a cache | A kill, and one error after each effect |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::normalized::Signature;
+use rehearsal_core::state::is_file_address;
 use rehearsal_manifest::sample::is_sample;
 
 use crate::fault;
@@ -25,6 +27,7 @@ use crate::model::point::{CrashPoint, Load, TestCase};
 use crate::model::request::Request;
 use crate::model::trace::Trace;
 use crate::plan::TestPlan;
+use crate::plan::ignored::Ignored;
 
 /// A fault in the second round of a loop already leaves a part of the work done.
 const MAX_SAMPLED_ROUNDS: u32 = 2;
@@ -64,6 +67,7 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
         ..Selection::default()
     };
     let all = std::mem::take(&mut plan.tests);
+    let ignored = Ignored::of(plan);
     let mut is_kept: Vec<bool> = all
         .iter()
         .map(|test| {
@@ -71,6 +75,7 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
                 || !is_repeated_job(test, plan)
                     && !is_late_in_loop(test)
                     && (!request.each_site || !is_amid_loop(test, plan.flow_of(test)))
+                    && !is_race_on_ignored_state(test, plan, &ignored)
                     && selection.admit(test, plan.flow_of(test))
                     && !is_in_middleware(test, &all, plan)
         })
@@ -102,6 +107,21 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
             plan.coverage.left_out += 1;
         }
     }
+}
+
+/// Returns whether `test` holds a write that no race can turn into damage. The other races concern the memory of a
+/// process, its files, or a job that is already enqueued.
+fn is_race_on_ignored_state(test: &TestCase, plan: &TestPlan, ignored: &Ignored) -> bool {
+    let is_needless = |call| ignored.needs_no_race(call, &plan.flows, MIN_SHARING_ROUTES);
+    let has_files = plan
+        .coverage
+        .effects
+        .changed
+        .iter()
+        .any(|effect| is_file_address(&effect.state));
+    test.fault == FaultKind::Race
+        && !(test.in_one_process || test.races_its_job || has_files)
+        && plan.flow_of(test).target(test).is_some_and(is_needless)
 }
 
 /// Returns whether `test` only repeats an earlier round of a sample's loop. The number of rounds
@@ -241,27 +261,59 @@ impl Selection {
     }
 }
 
-/// Orders tests for breadth, so that a run that ends early has seen something of everything. Each job gets
-/// its likeliest test of each fault before any gets a second, and jobs that have changed come first. Each
-/// test comes with its index in `plan`. Returns the *rounds*, each of which has one test of each job and fault.
-pub fn rounds(mut tests: Vec<(usize, TestCase)>, plan: &TestPlan) -> Vec<Vec<(usize, TestCase)>> {
-    tests.sort_by_cached_key(|(_, test)| {
+/// What can go wrong at the call of a test, starting with the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stake {
+    /// A request to a service, which nothing can undo.
+    Outside,
+    /// A write or an enqueue of the application.
+    Own,
+    /// A read, a library's own call, or a write to ignored state.
+    Minor,
+}
+
+impl Stake {
+    fn of(target: Option<&FlowCall>, flow: &Flow, ignored: &Ignored) -> Self {
+        let is_major =
+            |call: &&FlowCall| has_effect(call) && !is_library(flow, call) && !ignored.hides(call);
+        match target.filter(is_major).map(|call| call.kind) {
+            Some(CallKind::Request | CallKind::IdempotentRequest) => Self::Outside,
+            Some(_) => Self::Own,
+            None => Self::Minor,
+        }
+    }
+}
+
+/// Orders tests by what is at stake, so that a run that ends early has seen the most. Each job first gets its
+/// likeliest test of each fault, which covers the guarantees. Its other requests and writes follow, and the
+/// minor calls come last. Jobs that have changed come before all others.
+///
+/// Each test comes with its index in `plan`. Returns the *rounds*, each of which has at most one test of each
+/// job and fault.
+pub fn rounds(tests: Vec<(usize, TestCase)>, plan: &TestPlan) -> Vec<Vec<(usize, TestCase)>> {
+    let ignored = Ignored::of(plan);
+    let with_stake = |(index, test): (usize, TestCase)| {
+        let flow = plan.flow_of(&test);
+        (Stake::of(flow.target(&test), flow, &ignored), index, test)
+    };
+    let mut tests: Vec<_> = tests.into_iter().map(with_stake).collect();
+    tests.sort_by_cached_key(|(stake, _, test)| {
         let flow = plan.flow_of(test);
-        let target = flow.target(test);
-        let is_unlikely = target.is_none_or(|call| !has_effect(call) || is_library(flow, call));
         // A client repeats a request that has failed, which repairs much of what a fault does to it.
+        let target = flow.target(test);
         let is_request = target.is_some_and(|call| flow.servers.contains(&call.process));
         let priority = fault::of(test.fault).priority(test, flow);
-        (is_unlikely, priority, is_request)
+        (*stake == Stake::Minor, priority, is_request, *stake)
     });
     let changed = &plan.coverage.reuse.changed;
     let mut turns: BTreeMap<(String, FaultKind), usize> = BTreeMap::new();
-    let mut rounds: BTreeMap<(bool, usize), Vec<_>> = BTreeMap::new();
-    for (index, test) in tests {
+    let mut rounds: BTreeMap<(bool, bool, usize), Vec<_>> = BTreeMap::new();
+    for (stake, index, test) in tests {
         let job = plan.flow_of(&test).job_at(&test);
         let turn = turns.entry((job, test.fault)).or_default();
         *turn += 1;
-        let round = rounds.entry((!changed.contains(&test.kind), *turn));
+        let can_wait = stake == Stake::Minor && *turn > 1;
+        let round = rounds.entry((!changed.contains(&test.kind), can_wait, *turn));
         round.or_default().push((index, test));
     }
     rounds.into_values().collect()
@@ -428,6 +480,15 @@ mod tests {
             .map(|fault| plan(fault, "update a, update b", &["pay"]));
         races.tests.extend(kills.tests);
         assert_eq!(ordered(&races), [0, 2, 1, 3]);
+    }
+
+    #[test]
+    fn requests_come_before_writes_and_minor_calls_after_all_of_them() {
+        let mut both = plan(FaultKind::Kill, "UPDATE, INSERT, POST /mails", &["pay"]);
+        let reads = plan(FaultKind::Rejected, "select a, select b", &["pay"]);
+        both.tests.extend(reads.tests);
+        both.flows[0].calls.extend(reads.flows[0].calls.clone());
+        assert_eq!(ordered(&both), [2, 3, 0, 1, 4]);
     }
 
     fn ordered(plan: &TestPlan) -> Vec<usize> {
