@@ -1,7 +1,7 @@
 //! Renders `miette` diagnostics as text.
 
 use std::error::Error;
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 use miette::{
     Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, Report, Severity, SourceCode,
@@ -10,6 +10,8 @@ use rehearsal_core::redact::printable;
 
 /// A width at which no line wraps.
 const UNWRAPPED: usize = 1 << 20;
+/// `miette` reads a file from its start for each snippet, so thousands of errors would take minutes.
+const MAX_RELATED: usize = 100;
 
 /// Renders an error with its source snippets and hints, masking any secrets.
 pub fn diagnostic(report: &Report, color: bool, width: Option<usize>) -> String {
@@ -48,11 +50,18 @@ fn render(
 ) -> fmt::Result {
     let source = error.source_code().or(inherited);
     handler.render_report(text, &Standalone { error, source })?;
-    for related in error.related().into_iter().flatten() {
+    let mut all = error.related().into_iter().flatten();
+    for related in all.by_ref().take(MAX_RELATED) {
         text.push('\n');
         render(handler, related, source, text)?;
     }
-    Ok(())
+    match all.count() {
+        0 => Ok(()),
+        rest => writeln!(
+            text,
+            "\n  and {rest} more; only the first {MAX_RELATED} errors are shown"
+        ),
+    }
 }
 
 /// Hides [`Diagnostic::related`] errors from `miette`. Also hides the cause if the message already
@@ -134,6 +143,23 @@ mod tests {
         at: (usize, usize),
         #[source]
         cause: std::fmt::Error,
+    }
+
+    #[test]
+    fn counts_the_errors_that_it_does_not_show() {
+        let error = || SpanError {
+            at: (0, 2),
+            cause: std::fmt::Error,
+        };
+        let report = Report::new(FileError {
+            text: "one".to_owned(),
+            errors: std::iter::repeat_with(error)
+                .take(MAX_RELATED + 7)
+                .collect(),
+        });
+        let text = diagnostic(&report, false, None);
+        assert_eq!(text.matches("this is wrong").count(), MAX_RELATED);
+        assert!(text.contains("and 7 more"), "{text}");
     }
 
     #[test]
