@@ -160,6 +160,11 @@ impl JudgeError {
     /// Returns advice on how to fix the cause.
     pub fn help(&self) -> Option<String> {
         let help = match self {
+            // The system may only need more time, and the reason says how to allow that.
+            Self::FailsWithoutFaults {
+                mark: Mark::Inconclusive,
+                ..
+            } => return None,
             Self::FailsWithoutFaults { .. } => {
                 "make the system pass without faults first, because `explore` uses that run as the \
                  expected result"
