@@ -147,6 +147,10 @@ fn lease(plan: &TestPlan) -> GuaranteeReport {
                 describe(time)
             ),
         ),
+        Some(_) if !plan.coverage.jobs.postponed().is_empty() => (
+            GuaranteeResult::PartlyTested,
+            "some jobs were not observed".to_owned(),
+        ),
         Some(time) if time < Duration::from_secs(1) => (
             GuaranteeResult::Holds,
             "the longest job takes under a second".to_owned(),
@@ -228,6 +232,7 @@ impl<'a> Tests<'a> {
             Some("only some jobs or processes are selected".to_owned())
         } else if plan.coverage.gaps.iter().any(Gap::prevents_pass)
             || !plan.coverage.jobs.untested().is_empty()
+            || !plan.coverage.jobs.postponed().is_empty()
         {
             Some("some jobs were not observed".to_owned())
         } else if let Some(outcome) = impossible.find(|outcome| outcome.test.fault.is_system_wide())
