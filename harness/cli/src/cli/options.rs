@@ -162,7 +162,7 @@ impl AcceptArguments {
 /// The `--deny` option of an exploration.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub(super) struct DenyArgument {
-    /// Fail for warnings too, and not only for its errors
+    /// Fail for warnings too, and not only for errors
     #[arg(long, value_name = "WHAT")]
     deny: Option<Denied>,
 }
