@@ -49,7 +49,7 @@ fn losses_with_one_cause_are_one_finding_that_leads_with_the_external_effect() {
             "receive, ack, insert audit_log, insert b, POST /c",
             &outcomes
         ),
-        ["application: partner/c b audit_log in 4"]
+        ["application: partner/c audit_log b in 4"]
     );
 }
 
