@@ -22,7 +22,8 @@ LANGUAGES = {
     **dict.fromkeys([".py", ".pyi", "python"], "Python"),
     **dict.fromkeys([".sh", ".bash", "sh", "bash", "dash"], "shell"),
     **dict.fromkeys([".js", ".cjs", ".mjs", "node"], "JavaScript"),
-    **dict.fromkeys([".c", ".h"], "C (use clang-tidy)"),
+    **dict.fromkeys([".c", ".h"], "C"),
+    ".go": "Go",
     **dict.fromkeys([".rb", ".ru", "Gemfile", "Rakefile", "ruby"], "Ruby (use RuboCop)"),
 }
 # Cargo checks Rust. The other suffixes are those of data, configuration and prose.
@@ -96,10 +97,31 @@ def lint_javascript(files: list[Path]) -> bool:
     return passes(eslint, "--max-warnings=0", "--config", TOOLS / "eslint.config.mjs", *files)
 
 
+def lint_c(files: list[Path]) -> bool:
+    checks = "clang-diagnostic-*,clang-analyzer-*,bugprone-*"
+    # These ask for the functions of C11's Annex K, and for other names than those of the C library.
+    checks += ",-clang-analyzer-security.insecureAPI.*,-bugprone-reserved-identifier"
+    # C converts every pointer to `void *`, so these report ordinary calls such as `memcpy`.
+    checks += ",-bugprone-multi-level-implicit-pointer-conversion"
+    checks += ",-bugprone-easily-swappable-parameters"
+    # Debian 12's default version is too old for C23.
+    program = shutil.which("clang-tidy-22") or "clang-tidy"
+    options = ["--quiet", f"--checks={checks}", "--warnings-as-errors=*", "--header-filter=^$"]
+    return passes(program, *options, *files, "--", "-std=gnu23", "-Wall", "-Wextra")
+
+
+def lint_go(files: list[Path]) -> bool:
+    modules = sorted({file.parent for file in files})
+    results = [passes("go", "-C", module, "vet", ".") for module in modules]
+    return all([passes("gofmt", "-d", *files), *results])
+
+
 LINTERS: dict[str, Callable[[list[Path]], bool]] = {
     "Python": lint_python,
     "shell": lint_shell,
     "JavaScript": lint_javascript,
+    "C": lint_c,
+    "Go": lint_go,
 }
 
 
