@@ -941,6 +941,7 @@ mod tests {
             (test(FaultKind::Race, "insert a"), None),
             (test(Rejected, "select"), None),
             (test(FaultKind::Hang, "POST /b"), Some("POST /b")),
+            (test(FaultKind::Redelivered, "POST /a"), Some("POST /a")),
         ] {
             let found = flow
                 .repeatable_request(&test)
