@@ -5,6 +5,7 @@ use rehearsal_manifest::presets::Shape;
 use super::proof::{Blame, Cause, Proof};
 use super::subject::Subject;
 use crate::judge::damage::Window;
+use crate::model::fate::Fate;
 use crate::model::flow::Flow;
 use crate::model::mark::Mark;
 use crate::model::outcome::ReasonId;
@@ -28,7 +29,11 @@ pub(super) fn prove<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>
 
 fn explain(subject: &Subject<'_>) -> String {
     let call = subject.call();
-    format!("crash loop: {call} delivers the message again after each crash, without a limit")
+    let end = match subject.window.example().fate_of_target() {
+        Some(Fate::SetAside) => "more often than its limit allows",
+        _ => "without a limit",
+    };
+    format!("crash loop: {call} delivers the message again after each crash, {end}")
 }
 
 fn fix(_: &Subject<'_>) -> String {

@@ -74,9 +74,8 @@ pub(super) fn choose(
 ) -> Vec<Chance> {
     // An outage ends before the next scheduled run, but would hit a retry too.
     let is_outage = test.fault == FaultKind::Outage;
-    let is_over = test.messages == 1
-        && (!test.is_persistent() || is_outage)
-        && test.fault != FaultKind::Race;
+    let is_over =
+        test.messages == 1 && (!test.is_persistent() || is_outage) && test.fault != FaultKind::Race;
     // No further run takes back what was done twice.
     if !is_over
         || differences
@@ -98,7 +97,8 @@ pub(super) fn choose(
     let first = flow.calls.iter().find(|call| call.kind.is_delivery());
     let deliveries = flow.delivery_before(test).zip(first);
     let is_first_job = deliveries.is_some_and(|(own, first)| std::ptr::eq(own, first));
-    let redelivery = (schedule.is_direct && is_first_job && !is_outage).then_some(Chance::Redelivery);
+    let redelivery =
+        (schedule.is_direct && is_first_job && !is_outage).then_some(Chance::Redelivery);
     sweep.into_iter().chain(redelivery).collect()
 }
 
