@@ -8,4 +8,4 @@ celery-window:
 # The removal of reports without a host runs each week.
 next-run-repairs:
   worth: harmless
-  damage: [{ kind: [process_report, remove_reports], fault: [kill, lost-reply, rejected] }]
+  damage: [{ kind: [process_report, remove_reports], fault: [kill, lost-reply, rejected, outage] }]
