@@ -123,8 +123,11 @@ fn claim<'a>(suspects: &Suspects<'a, '_>) -> Option<&'a FlowCall> {
             let completions = usize::from(is_insert);
             // After the job has marked its work in another way, a new row is only a log.
             let is_log = is_insert && has_earlier_write(suspects);
+            // The retries that an outage refuses make no call, so they look like attempts that a claim has stopped.
+            let is_outage = suspects.window.trigger.fault == FaultKind::Outage;
             has_intermediate_status(difference)
                 && !is_log
+                && !is_outage
                 // A status that does not keep a second delivery from its work claims nothing.
                 && example.second_chance != Some(SecondChance::RetryIsSafe)
                 && suspects
@@ -189,12 +192,14 @@ fn is_loss(suspects: &Suspects<'_, '_>) -> bool {
         .done
         .last()
         .is_some_and(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge);
+    // So does one that comes after a call which an outage has refused to the end.
+    let is_outage = suspects.window.trigger.fault == FaultKind::Outage;
     suspects.window.key.kind == Mark::Lost
         || suspects
             .window
             .difference()
             .is_some_and(|difference| difference.extra == Some(Extra::Undeleted))
-        || (has_not_begun && suspects.window.example().mark == Mark::Lost)
+        || (has_not_begun || is_outage) && suspects.window.example().mark == Mark::Lost
 }
 
 /// Returns whether a job sets the value of `difference` last, and has not made that call. The
