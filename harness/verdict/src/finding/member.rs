@@ -106,10 +106,13 @@ impl Member<'_> {
         self.tests[0] == later.tests[0]
     }
 
-    /// Returns whether `later` has no cause of its own, and shows only in tests that the cause of this member explains.
+    /// Returns whether `later` has no other cause, and shows only in tests that the cause of this member explains.
     pub(super) fn contains(&self, later: &Member<'_>) -> bool {
+        // One retry restores all that a failed job has left undone, but each repeated write needs a key of its own.
+        let lacks_retry =
+            |member: &Member<'_>| member.diagnosis.shape() == Some(Shape::ErrorNotRetried);
         self.diagnosis.cause.is_some()
-            && later.diagnosis.cause.is_none()
+            && (later.diagnosis.cause.is_none() || lacks_retry(self) && lacks_retry(later))
             && self.is_warning() == later.is_warning()
             && later.tests.iter().all(|test| self.tests.contains(test))
     }
