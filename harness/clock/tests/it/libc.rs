@@ -20,6 +20,13 @@ use test_support::needs::Requirement;
 /// Longer than all waits of the program together.
 const HORIZON: Duration = Duration::from_hours(1000);
 
+const LIBPQ: [&str; 4] = [
+    "PQconnectdb",
+    "PQconnectdbParams",
+    "PQconnectStart",
+    "PQconnectStartParams",
+];
+
 /// A process group whose waits must all end on time.
 struct Group(Child);
 
@@ -160,8 +167,24 @@ async fn every_wrapper_behaves_like_plain_libc() {
     let tested: BTreeSet<&str> = headings.flat_map(|(names, _)| names.split(' ')).collect();
     let mut functions = fixture.exported_functions();
     assert!(!functions.is_empty());
-    functions.retain(|name| !tested.contains(name.as_str()));
+    // The next test covers the functions of libpq.
+    functions.retain(|name| !tested.contains(name.as_str()) && !LIBPQ.contains(&name.as_str()));
     assert!(functions.is_empty(), "these have no test: {functions:?}");
+}
+
+#[test]
+fn libpq_gets_other_options_only_if_it_would_bind_to_a_proxy() {
+    let fixture = Fixture::build(
+        r#"cc -std=gnu23 -shared -fPIC -DLIBRARY it/libpq.c -o "$0-libpq.so" && cc -std=gnu23 it/libpq.c "$0-libpq.so""#,
+    );
+    let ordinary = "./program host=db";
+    let plain = fixture.run(ordinary, Variables::new());
+    assert_eq!(plain.lines().count(), LIBPQ.len());
+    assert_eq!(fixture.run(ordinary, fixture.without_clock()), plain);
+
+    let binding = fixture.run("./program channel_binding=require", fixture.without_clock());
+    let relaxed = "dbname:channel_binding=require channel_binding:prefer 1\n";
+    assert_eq!(binding, relaxed.repeat(LIBPQ.len()));
 }
 
 #[test]
