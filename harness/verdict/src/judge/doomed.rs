@@ -96,7 +96,8 @@ impl Writes {
     pub(crate) fn to(&self, difference: &Difference) -> Vec<&NormalizedCall> {
         let may_write = |call: &&NormalizedCall| {
             let by_function = |table: String| match call.facts.footprint() {
-                Footprint::Known { writes, .. } => writes.contains(&table),
+                // A statement that names no table exists for its function, whose code may be compiled.
+                Footprint::Known { reads, writes } => writes.contains(&table) || reads.is_empty(),
                 Footprint::Unknown => true,
             };
             may_name(call, difference)
