@@ -2,6 +2,7 @@
 
 import time
 
+import psycopg
 from kit import database
 from kit.workers import Sqs, main, partner
 
@@ -21,7 +22,7 @@ def work():
             try:
                 handle(job)
                 break
-            except Exception:
+            except (OSError, psycopg.OperationalError):
                 time.sleep(5)
         job.ack()
 
