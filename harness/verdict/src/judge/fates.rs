@@ -289,7 +289,8 @@ pub(super) fn of_messages(
         .allowances
         .doomed
         .as_ref()
-        .is_some_and(|job| job.excuse(&mut all));
+        // The record may be a key that has expired while the test waited.
+        .is_some_and(|job| job.excuse(&mut all) || is_incomplete && damage.is_empty());
     let hits = settled
         .circumstances
         .hit_counts
