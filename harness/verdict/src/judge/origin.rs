@@ -12,6 +12,9 @@ const MIN_ID: u64 = 100_000;
 /// The statuses with which the harness fails a request or a mail.
 const INJECTED_STATUSES: [u64; 5] = [400, 429, 451, 503, 550];
 
+/// The numbers for a warning and above in Python's `logging`, pino and Monolog.
+const LOG_LEVELS: [u64; 7] = [30, 40, 50, 60, 300, 400, 500];
+
 /// Matches a sentence, or the name of an exception or of an error number.
 static ERROR: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"[[:alpha:]:,] +\S|\w(Error|Exception|Timeout|Failure)\b|^E[A-Z]{4,}$")
@@ -70,10 +73,20 @@ impl Origin {
 
     /// Returns whether `values`, which only an error path has written, say no more than that it has run.
     pub(super) fn are_traces<'v>(values: impl Iterator<Item = &'v Value>, attempts: usize) -> bool {
-        let origins: Vec<Self> = values.map(|value| Self::of(value, attempts)).collect();
+        let (levels, others): (Vec<_>, Vec<_>) = values.partition(|value| {
+            value
+                .as_u64()
+                .is_some_and(|level| LOG_LEVELS.contains(&level))
+        });
+        let origin = |value| Self::of(value, attempts);
+        let mut origins: Vec<Self> = others.into_iter().map(origin).collect();
+        // Only beside a stack trace is such a number a level, and not an amount.
+        if !origins.contains(&Self::StackTrace) {
+            origins.extend(levels.into_iter().map(origin));
+        }
         let has = |origin| origins.contains(&origin);
-        has(Self::StackTrace)
-            || !has(Self::Work) && (has(Self::Error) || has(Self::Retry) && !has(Self::Label))
+        let has_error = has(Self::Error) || has(Self::StackTrace);
+        !has(Self::Work) && (has_error || has(Self::Retry) && !has(Self::Label))
     }
 }
 
@@ -111,6 +124,10 @@ mod tests {
     fn an_amount_or_a_state_is_work() {
         for row in [
             json!(["key-of-M1", 40]),
+            json!([
+                1200,
+                "Traceback:\n  File \"app.py\", line 3, in work\nOSError"
+            ]),
             json!(["key-of-M1", 40, "the carrier has failed"]),
             json!(["key-of-M1", "refunded", "2027-01-08 17:42:46+00"]),
             json!(["key-of-M1"]),
