@@ -34,7 +34,8 @@ use crate::system::file_logs::Subject;
 /// this multiple of the time in which it computes.
 const SPARE_PER_CORE: usize = 4;
 
-/// Damage that depends on timing gets this many runs to show again.
+/// Damage that depends on timing gets this many runs to show again. Four miss a bug that shows in every second
+/// run only once in 16 times, and each costs a start of all processes.
 const MAX_CONFIRMATIONS: usize = 4;
 
 /// A test that has finished.

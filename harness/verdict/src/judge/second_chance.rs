@@ -29,7 +29,8 @@ pub(super) struct Schedule<'a> {
     pub(super) waited: Duration,
 }
 
-/// Work that is repaired only after a longer time than this counts as lost.
+/// Work that is repaired only after a longer time than this counts as lost. A day covers a nightly job, and a
+/// user would miss the result of a weekly one.
 const MAX_SWEEP_PERIOD: Duration = Duration::from_hours(24);
 
 /// Returns the one of the `periodic` flows that is most likely to finish the work of `flow`. It reads a table that

@@ -37,7 +37,8 @@ const MIN_LOOP_ROUNDS: usize = 8;
 /// share come from middleware.
 const MIN_SHARING_ROUTES: usize = 3;
 
-/// A loop with more rounds has crash points only in its first and last [`KEPT_ROUNDS`].
+/// A loop with more rounds has crash points only in its first and last [`KEPT_ROUNDS`]. A shorter one is quick to
+/// plan in full.
 const MAX_PLANNED_ROUNDS: u32 = 100;
 /// Enough that each test which [`reduce`] keeps has its neighbors.
 const KEPT_ROUNDS: u32 = MAX_SAMPLED_ROUNDS + 2;

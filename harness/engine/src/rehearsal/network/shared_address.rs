@@ -70,7 +70,8 @@ fn protocol_of(head: &str) -> &'static str {
         return protocol;
     }
     let mut words = head.split(' ');
-    let (method, target) = (words.next(), words.next().unwrap_or_default());
+    let method = words.next();
+    let target = words.next().unwrap_or_default();
     let is_health_check = target == "/" || target.starts_with("/_") || target == "/health";
     match method {
         Some("post") if target == "/" => "http",
