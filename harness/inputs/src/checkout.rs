@@ -28,8 +28,11 @@ const MACHINE: [&str; 8] = [
 const SHARED_MEMORY: &str = "/dev/shm";
 /// Linux follows no more links in one path.
 const MAX_LINKS: usize = 40;
-/// Directories that change although no input has changed. Each sample is an input of its own tests only.
-const IGNORED: [&str; 2] = [".git", "rehearsal-samples"];
+/// Each sample is an input of its own tests only, even if the application searches all directories for its modules.
+pub(crate) const SAMPLES: &str = "rehearsal-samples";
+
+/// Directories that change although no input has changed.
+const IGNORED: [&str; 2] = [".git", SAMPLES];
 /// Installers write the checkout's path into scripts and settings, which are smaller than this.
 const MAX_RELOCATED_LEN: u64 = 64 * 1024;
 /// A larger file is data whose time of change is evidence enough.

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use rehearsal_containment::{FileNote, FileNotes, FileUse, is_tool_cache};
 
-use crate::checkout::{Checkout, End};
+use crate::checkout::{Checkout, End, SAMPLES};
 
 /// To compare a directory with more files or bytes takes longer than most tests.
 const MAX_FILES: usize = 50_000;
@@ -93,7 +93,9 @@ impl Used<'_> {
     fn insert(&mut self, file: PathBuf, note: &FileNote) -> bool {
         // Resolving a path checks each directory above it.
         let is_above = self.checkout.root().starts_with(&file) && note.usage < FileUse::Read;
-        if is_above || self.is_never_input(&file) {
+        // Every program changes the entries of this directory. The files that were used in it count by themselves.
+        let is_shared = file == std::env::temp_dir();
+        if is_above || is_shared || self.is_never_input(&file) {
             return false;
         }
         let is_new = !self.files.contains_key(&file);
@@ -104,7 +106,7 @@ impl Used<'_> {
     fn is_never_input(&self, path: &Path) -> bool {
         let own = self.checkout.name_of(path);
         // The harness's own files, such as its certificate, are new in each run.
-        is_tool_cache(&own) || own.to_string_lossy().contains(self.run)
+        is_tool_cache(&own) || own.starts_with(SAMPLES) || own.to_string_lossy().contains(self.run)
     }
 
     fn add_trees(&mut self) -> io::Result<()> {

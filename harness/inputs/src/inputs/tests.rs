@@ -228,6 +228,24 @@ fn a_copy_without_git_is_compared_with_its_own_neighbors() {
 }
 
 #[test]
+fn the_entries_of_the_temporary_directory_are_no_input() {
+    let project = Project::new();
+    let directory = std::env::temp_dir();
+    let inputs = project.inputs(&[(directory.to_str().unwrap(), Read)]);
+    let _other = tempfile::tempdir().unwrap();
+    assert_eq!(project.describe(&inputs), "same");
+}
+
+#[test]
+fn samples_are_no_input_of_a_process_that_lists_them() {
+    let project = Project::new();
+    project.write("rehearsal-samples/old.json", "");
+    let inputs = project.inputs(&[("", Read), ("rehearsal-samples", Read)]);
+    project.write("rehearsal-samples/new.json", "");
+    assert_eq!(project.describe(&inputs), "same");
+}
+
+#[test]
 fn reports_are_no_input_but_other_files_beside_them_are() {
     let project = Project::new();
     let run = |name: &str| {
