@@ -65,10 +65,12 @@ pub(super) fn consumers(
             .dependencies
             .get(dependency)
             .is_some_and(|declared| declared.preset.is_some());
-        // Without messages, nothing is delivered. A process that uses the broker and serves no
-        // requests is then the best guess.
+        // Without messages, nothing is delivered. A process that uses the broker is then the best guess, if it
+        // serves no requests or waits for a job.
+        let request = recorded.call.request.get::<RedisRequest>();
+        let mut commands = request.iter().flat_map(|request| &request.commands);
         let is_best_guess = !manifest.messages.can_be_submitted()
-            && !process.listens
+            && (!process.listens || commands.any(|command| is_pop(&command.name)))
             && manifest
                 .processes
                 .values()
