@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rehearsal_core::redact::printable;
+use rehearsal_engine::rehearsal::read_sightings;
 use rehearsal_gherkin::RunInfo;
 use rehearsal_init::record::{
     ObservedRun, RecordError, Recording, Round, SaveError, record_round, table,
@@ -44,9 +45,12 @@ pub(super) fn record(
         let name = &manifest.name;
         let new = describe_additions(round.additions);
         console.print(&format!("recording {name}, round {}{new}\n", round.number));
-        let runs = run_round(application, manifest, &Arc::new(run), round, console);
-        // Later rounds can take minutes, and may end with the same error.
+        let run = Arc::new(run);
+        let runs = run_round(application, manifest, &run, round, console);
+        // Later rounds can take minutes, and may end with the same error. A new address is not news of that kind,
+        // because the next round declares it.
         if let Err(error) = &runs
+            && read_sightings(&run.directory).is_empty()
             && !console.interrupt.is_raised()
         {
             let text = error.report.to_string();
