@@ -1,6 +1,6 @@
 //! Reads and replaces all rows of a database, for samples.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use rehearsal_core::rows::{LoadError, Shift, Table, Tables, Target, match_tables};
@@ -18,6 +18,12 @@ const COLUMNS_SQL: &str = r"
     where relkind in ('r', 'p') and not relispartition and attnum > 0 and not attisdropped
       and attgenerated = '' and nspname <> 'information_schema' and nspname not like 'pg\_%'
       and c.oid not in (select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e')";
+
+/// Selects the quoted name of each table that has never had a row. A query for each would take most of the time
+/// of a reset, if there are hundreds.
+const EMPTY_SQL: &str = "select format('%I.%I', nspname, relname) \
+    from pg_class c join pg_namespace n on n.oid = relnamespace \
+    where relkind = 'r' and not relhassubclass and pg_relation_size(c.oid) = 0";
 
 /// Moves the sequence of each column past the IDs that were loaded.
 const SEQUENCES_SQL: &str = "
@@ -50,6 +56,8 @@ pub(super) async fn dump(pool: &PgPool) -> sqlx::Result<Tables> {
     let mut transaction = pool
         .begin_with("begin isolation level repeatable read read only")
         .await?;
+    let empty = sqlx::query_scalar(EMPTY_SQL).fetch_all(&mut *transaction);
+    let empty: BTreeSet<String> = empty.await?.into_iter().collect();
     let mut tables = Tables::new();
     for (name, target) in targets {
         let columns: Vec<String> = target.types.into_keys().collect();
@@ -62,9 +70,12 @@ pub(super) async fn dump(pool: &PgPool) -> sqlx::Result<Tables> {
             values.join(", "),
             target.sql_name
         );
-        let rows = sqlx::query_scalar(AssertSqlSafe(query))
-            .fetch_all(&mut *transaction)
-            .await?;
+        let rows = if empty.contains(&target.sql_name) {
+            Vec::new()
+        } else {
+            let query = sqlx::query_scalar(AssertSqlSafe(query));
+            query.fetch_all(&mut *transaction).await?
+        };
         tables.insert(name, Table { columns, rows });
     }
     transaction.commit().await?;
