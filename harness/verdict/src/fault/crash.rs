@@ -44,6 +44,10 @@ impl Fault for Kill {
     }
 
     fn worth(&self, spot: &Spot<'_>) -> Worth {
+        // The kills before and after each durable call leave the same states.
+        if spot.is_amid_reads() {
+            return Worth::NeededForFiles;
+        }
         if !spot.earlier.is_empty() || !spot.flow.servers.contains(&spot.point.process) {
             return Worth::Needed;
         }

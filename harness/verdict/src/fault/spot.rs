@@ -14,6 +14,8 @@ pub(crate) enum Worth {
     NeededForEachKind,
     /// It is needed, because another message can lock the same rows in another order.
     NeededForLocks,
+    /// It is needed only if the work writes files between its calls.
+    NeededForFiles,
     /// One such test is enough for all equal reads of an actor.
     OnceForReads,
     /// One such test is enough between two effects of an actor.
@@ -60,6 +62,16 @@ impl<'a> Spot<'a> {
 
     pub(super) fn only_reads(&self) -> bool {
         !self.covered.iter().any(|call| has_effect(call))
+    }
+
+    /// Returns whether the test covers no durable call, although one follows. Such points are not merged with that
+    /// call if the process makes several calls at once.
+    pub(super) fn is_amid_reads(&self) -> bool {
+        let calls = self.flow.calls_of(self.point.process.as_str());
+        let mut later = calls.skip(self.earlier.len());
+        !self.earlier.is_empty()
+            && self.covered.iter().all(|call| call.kind == CallKind::Read)
+            && later.any(|call| call.kind != CallKind::Read)
     }
 
     pub(super) fn is_library(&self) -> bool {

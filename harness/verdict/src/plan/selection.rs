@@ -65,6 +65,7 @@ pub(super) fn shorten_loops(traces: &Traces, load: &Load, request: &Request) -> 
 pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
     let mut selection = Selection {
         each_site: request.each_site,
+        has_files: changes_files(plan),
         ..Selection::default()
     };
     let all = std::mem::take(&mut plan.tests);
@@ -114,15 +115,14 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
 /// process, its files, or a job that is already enqueued.
 fn is_race_on_ignored_state(test: &TestCase, plan: &TestPlan, ignored: &Ignored) -> bool {
     let is_needless = |call| ignored.needs_no_race(call, &plan.flows, MIN_SHARING_ROUTES);
-    let has_files = plan
-        .coverage
-        .effects
-        .changed
-        .iter()
-        .any(|effect| is_file_address(&effect.state));
     test.fault == FaultKind::Race
-        && !(test.in_one_process || test.races_its_job || has_files)
+        && !(test.in_one_process || test.races_its_job || changes_files(plan))
         && plan.flow_of(test).target(test).is_some_and(is_needless)
+}
+
+fn changes_files(plan: &TestPlan) -> bool {
+    let mut changed = plan.coverage.effects.changed.iter();
+    changed.any(|effect| is_file_address(&effect.state))
 }
 
 /// Returns whether `test` only repeats an earlier round of a sample's loop. The number of rounds
@@ -223,6 +223,7 @@ type Actor = (Option<String>, RoleName, usize);
 struct Selection {
     /// See [`Request::each_site`].
     each_site: bool,
+    has_files: bool,
     reads: BTreeSet<(FaultKind, Actor, DependencyName, Option<Signature>)>,
     /// Each actor with the number of its effects before a cache write that gets an error.
     cache_writes: BTreeSet<(Actor, usize)>,
@@ -242,6 +243,7 @@ impl Selection {
         let is_useful = match fault::of(test.fault).worth(&spot) {
             Worth::Needless => false,
             Worth::Needed => true,
+            Worth::NeededForFiles => self.has_files,
             Worth::NeededForEachKind => return true,
             Worth::OnceForReads => {
                 let dependency = point.call.dependency.clone();
