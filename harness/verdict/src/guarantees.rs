@@ -177,10 +177,11 @@ impl<'a> Tests<'a> {
                 if outcome.mark == Mark::Survived || outcome.mark.is_failure() =>
             {
                 self.judged.push(outcome);
+                let has_repeat = outcome.differences.iter().any(is_repeated_request);
                 let is_broken = match self.guarantee {
-                    Guarantee::UnknownOutcome => {
-                        outcome.differences.iter().any(is_repeated_request)
-                    }
+                    Guarantee::UnknownOutcome => has_repeat,
+                    // Unlike after a crash, the worker could have finished its job.
+                    Guarantee::Shutdown => breaks || has_repeat,
                     _ => breaks,
                 };
                 self.broken.extend(is_broken.then_some(outcome));
@@ -334,6 +335,7 @@ fn describe_victim(outcome: &Outcome) -> String {
         Some(Fate::Done) if outcome.test.fault == FaultKind::Poison => {
             format!("left to the queue's own limit after {attempts}")
         }
+        Some(Fate::Failed) => format!("its failure is recorded after {attempts}"),
         Some(fate) => format!("{fate} after {attempts}"),
         None => attempts,
     }
