@@ -119,6 +119,16 @@ impl FileLog {
         (!notes.has_gaps).then(|| files.collect())
     }
 
+    /// Adds the result of [`Self::notes`] for another log.
+    pub fn extend(&self, notes: Option<FileNotes>) {
+        let Some(notes) = notes else {
+            return self.record_gap();
+        };
+        for (path, note) in notes {
+            self.update(&path, |own| own.merge(&note));
+        }
+    }
+
     /// Records that a process may have used a file without a note.
     pub fn record_gap(&self) {
         self.shared().logs.entry(self.index).or_default().has_gaps = true;

@@ -11,13 +11,13 @@ use std::sync::{Arc, LazyLock};
 use regex::{Captures, Regex};
 use rehearsal_core::evidence::interned;
 use rehearsal_core::redact::redactor;
-use rehearsal_engine::rehearsal::{Environment, RehearsalError};
-use rehearsal_inputs::{Checkout, FileLog, FileNotes, Inputs};
+use rehearsal_engine::rehearsal::Environment;
+use rehearsal_inputs::{Checkout, FileNotes, Inputs};
 use rehearsal_manifest::Version;
 use rehearsal_run::{Interrupt, Slot};
 use rehearsal_verdict::behavior::recheck::{Departure, SavedControls};
 use rehearsal_verdict::model::reuse::Kind;
-use rehearsal_verdict::recording::control::{FaultFree, Serial};
+use rehearsal_verdict::recording::control::Serial;
 use rehearsal_verdict::{Journal, Recording, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,10 +25,11 @@ use tokio::sync::watch;
 
 use crate::error::ExploreError;
 use crate::observe::recorder::{SavedJournal, new_context, run_jobs};
-use crate::observe::serial::{Setup, end_keeping, submit_all};
+use crate::observe::serial::Setup;
+use crate::observe::shared::{Made, SharedProcesses, Task};
 use crate::saved::sample::{ISO_TIME, is_token};
 use crate::saved::{Batch, Earlier, Saved};
-use crate::system::deployment::{Context, Deployment, Paused};
+use crate::system::deployment::Context;
 use crate::system::timings::Part;
 
 /// A start takes about as long as the control runs of this many kinds on warm processes.
@@ -115,13 +116,10 @@ fn find_changes(
             let checker = Checker {
                 context: context.clone(),
                 batches: Arc::clone(batches),
-                warm: None,
             };
-            move |slot: &Slot| slot.block_on(checker.check_all(Option::as_ref(&controls), kinds))
+            move |slot: &Slot| checker.check_all(Option::as_ref(&controls), kinds, slot)
         });
-    let results = run_jobs(jobs.collect(), interrupt)?.into_iter();
-    let changes = results.collect::<Result<Vec<_>, _>>();
-    Ok(changes.map_err(RehearsalError::Thread)?.concat())
+    Ok(run_jobs(jobs.collect(), interrupt)?.concat())
 }
 
 /// Returns a copy without the texts that differ between two runs of the harness, although nothing has changed.
@@ -149,46 +147,21 @@ fn comparable<T: Serialize + DeserializeOwned>(value: &T) -> Option<T> {
     interned::scope(|| serde_json::from_str(&json)).ok()
 }
 
-/// The files that some processes have used.
-#[derive(Default)]
-struct Uses {
-    log: FileLog,
-    /// The notes up to the end of their last job.
-    seen: FileNotes,
-}
-
-impl Uses {
-    /// Returns the notes that have changed since the last call, or `None` if any may be missing.
-    fn take_new(&mut self) -> Option<FileNotes> {
-        let mut new = self.log.notes()?;
-        let earlier = std::mem::replace(&mut self.seen, new.clone());
-        new.retain(|path, note| earlier.get(path) != Some(note));
-        Some(new)
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Processes {
-    /// They start before the sample is loaded, and stay for the next kind.
-    Shared,
-    /// They start as those of the saved control runs did.
-    Fresh,
-}
-
 /// Checks kinds one after another.
 struct Checker {
     context: Context,
     batches: Arc<Vec<Batch>>,
-    warm: Option<(Paused, Uses)>,
 }
 
 impl Checker {
-    async fn check_all(
+    fn check_all(
         mut self,
         saved: Option<&SavedControls>,
         kinds: Vec<Kind>,
+        slot: &Slot,
     ) -> Vec<(Kind, String)> {
         let may_share = kinds.len() > 1 && self.context.request.reuse;
+        let shared = SharedProcesses::default();
         let mut changes = Vec::new();
         for kind in kinds {
             let control = saved.and_then(|saved| saved.control(&kind));
@@ -197,48 +170,41 @@ impl Checker {
                 continue;
             };
             self.context.routine = watch::channel(Arc::new(routine.clone())).1;
-            if may_share && self.check(saved, &control, Processes::Shared).await.is_ok() {
+            let mut setup = Setup::of(&control);
+            setup.name = setup.name.replace("fault-free", "recheck");
+            let task = Task {
+                context: &self.context,
+                part: Part::Controls,
+                setup,
+                run: &control,
+                inspect: |_, _| (),
+            };
+            if may_share && self.check(saved, &control, shared.run(&task, slot)).is_ok() {
                 continue;
             }
             // These processes would not report the same code for a second job.
-            self.end().await;
-            if let Err(difference) = self.check(saved, &control, Processes::Fresh).await {
+            shared.end();
+            if let Err(difference) = self.check(saved, &control, task.run_alone(slot)) {
                 changes.push((kind, format!("a control run {difference}")));
             }
         }
-        self.end().await;
         changes
     }
 
-    async fn end(&mut self) {
-        if let Some((paused, _)) = self.warm.take() {
-            paused.end().await;
-        }
-    }
-
-    /// Makes the run `control`. The error says how it differs from the saved ones.
-    async fn check(
-        &mut self,
-        saved: &SavedControls,
-        control: &Serial,
-        processes: Processes,
-    ) -> Result<(), String> {
-        let (paused, uses) = self.warm.take().unzip();
-        let mut uses = uses.unwrap_or_default();
-        let is_warm = paused.is_some();
-        let run = self.run(control, processes, paused, &uses.log).await;
-        let (run, paused) = run.map_err(|error| {
-            tracing::debug!(kind = control.load.kind, is_warm, error, "cannot recheck");
+    /// The error says how the run that was `made` for `control` differs from the saved ones.
+    fn check(&self, saved: &SavedControls, control: &Serial, made: Made<()>) -> Result<(), String> {
+        let is_warm = made.is_warm;
+        // The control runs that follow report their own errors.
+        let run = made.run.map_err(|error| {
+            tracing::debug!(kind = control.load.kind, is_warm, %error, "cannot recheck");
             Departure::Fails.to_string()
         })?;
-        let notes = uses.take_new();
-        self.warm = paused.map(|paused| (paused, uses));
         let departure = comparable(&run).map_or(Some(Departure::Fails), |run| {
             saved.compare(control, &run, is_warm)
         });
         let result = match departure {
             Some(departure) => Err(departure.to_string()),
-            None => self.check_code(&control.load.kind, notes),
+            None => self.check_code(&control.load.kind, made.new_notes),
         };
         tracing::debug!(kind = control.load.kind, is_warm, ?result, "rechecked");
         result
@@ -257,52 +223,6 @@ impl Checker {
             Some(Some(path)) => Err(format!("uses more of {}", path.display())),
             None => Err("uses files that the harness cannot follow".to_owned()),
         }
-    }
-
-    /// The error is only for the log, because the control runs that follow report their own.
-    async fn run(
-        &self,
-        control: &Serial,
-        processes: Processes,
-        paused: Option<Paused>,
-        log: &FileLog,
-    ) -> Result<(FaultFree, Option<Paused>), String> {
-        let context = &self.context;
-        let setup = Setup::of(control);
-        let name = setup.name.replace("fault-free", "recheck");
-        let title = format!("control run {name}");
-        let is_shared = processes == Processes::Shared;
-        let mut plan = setup.plan(context);
-        plan.set_file_log(log.clone());
-        if is_shared {
-            plan.defer_sample();
-        }
-        let load = &control.load;
-        let started = if let Some(paused) = paused {
-            let resumed = context.resume(paused, &name, &title, &plan, load).await;
-            resumed.map_err(|reason| reason.to_string())
-        } else {
-            let started = context.start(Part::Controls, &name, &title, &plan, load);
-            started.await.map_err(|error| error.to_string())
-        };
-        let deployment = started.map(Deployment::into_control)?;
-        let submit = async {
-            if is_shared {
-                deployment.wait_until_steady().await?;
-                if !deployment.is_warm()
-                    && let Err(reason) = deployment.save_state().await
-                {
-                    tracing::debug!(%reason, "the next kind needs processes of its own");
-                }
-                deployment.rehearsal().load_sample(&plan).await?;
-            }
-            let deployments = std::slice::from_ref(&deployment);
-            let mut results = submit_all(deployments, std::slice::from_ref(control)).await?;
-            Ok(results.remove(0))
-        };
-        let result = submit.await;
-        let ended = end_keeping(context.manifest(), deployment, result).await;
-        ended.map_err(|error| error.to_string())
     }
 }
 

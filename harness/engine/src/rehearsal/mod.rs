@@ -491,15 +491,22 @@ impl Rehearsal {
     }
 
     /// Remembers the state of all stores and files, so that the processes can run further tests from it.
+    /// `may_remain` accepts the queued work that is part of this state.
     ///
     /// # Errors
     /// If the harness could not return to this state.
-    pub async fn save_state(&self) -> Result<(), NotReusable> {
+    pub async fn save_state(
+        &self,
+        may_remain: impl Fn(&Reason) -> bool,
+    ) -> Result<(), NotReusable> {
         if self.environment.has_containers() {
             return Err(NotReusable::new("the processes run in containers"));
         }
         let pending = self.pending_work().await.map_err(NotReusable::new)?;
-        if pending.iter().any(is_queued) {
+        if pending
+            .iter()
+            .any(|reason| is_queued(reason) && !may_remain(reason))
+        {
             return Err(NotReusable::new(
                 "a job is waiting before the first message",
             ));

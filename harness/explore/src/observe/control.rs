@@ -125,6 +125,7 @@ async fn observe(
     deployments: &mut Vec<Deployment>,
 ) -> Result<Controls, ControlError> {
     wait_for_startup(deployments).await?;
+    context.start_cost.get_or_init(|| deployments[0].cpu_time());
     // Record what the two systems without work have done by the end of their startup.
     let mut startup = deployments[0].calls().answered.clone();
     let started_up = deployments[0].now();

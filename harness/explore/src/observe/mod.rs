@@ -6,4 +6,6 @@ mod pair;
 pub(crate) mod recorder;
 pub(crate) mod replay;
 pub(crate) mod serial;
+pub(crate) mod shared;
+mod stacks;
 pub(crate) mod sweepers;

@@ -1,9 +1,10 @@
 //! Makes the control runs that the verdict asks for, and adds them to the recording.
 
 use std::cell::LazyCell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use rehearsal_core::evidence::AnsweredCall;
 use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
@@ -12,11 +13,12 @@ use rehearsal_run::{Interrupt, Scheduler, Slot};
 use rehearsal_verdict::behavior::Behavior;
 use rehearsal_verdict::behavior::baseline::Baseline;
 use rehearsal_verdict::behavior::sweepers::is_suspected;
+use rehearsal_verdict::judge::warm::{can_share_processes, has_usual_effects};
 use rehearsal_verdict::model::flow::SourcedCall;
-use rehearsal_verdict::model::kinds::kinds;
+use rehearsal_verdict::model::reuse::Kind;
 use rehearsal_verdict::model::routine::Routine;
 use rehearsal_verdict::recording::control::{
-    Control, ControlId, FurtherControls, Unavailable, Variant,
+    Control, ControlId, FaultFree, FurtherControls, Serial, Unavailable, Variant,
 };
 use rehearsal_verdict::timing::progress::Loops;
 use rehearsal_verdict::{Journal, JudgeError, Recording, Request};
@@ -24,8 +26,9 @@ use tokio::sync::watch;
 
 use crate::error::ExploreError;
 use crate::observe::control::{Controls, loads, run_controls};
-use crate::observe::serial::{run_serial, run_with_stacks};
-use crate::observe::sweepers;
+use crate::observe::serial::{Setup, run_serial};
+use crate::observe::shared::{SharedProcesses, Task};
+use crate::observe::{stacks, sweepers};
 use crate::saved::Earlier;
 use crate::source::{self, Files, TracedCall};
 use crate::system::budget::ControlBudget;
@@ -34,7 +37,7 @@ use crate::system::file_logs::FileLogs;
 use crate::system::on_demand::OnDemand;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
-use crate::system::timings::Timings;
+use crate::system::timings::{Part, Timings};
 
 /// A test does not wait for a library's slower timers, such as its search for stalled jobs. A race would do so
 /// in real time, until the held job has lost its lease.
@@ -47,8 +50,11 @@ pub(crate) struct Recorder {
     further: FurtherControls,
     /// The further controls that have begun. A test that needs one of them waits for it.
     begun: Mutex<BTreeMap<ControlId, Arc<OnceLock<()>>>>,
-    /// See [`Self::calls_with_stacks`].
-    stacks: BTreeMap<Option<String>, OnceLock<Option<Vec<TracedCall>>>>,
+    /// The processes for the first runs of the further controls, and those for the second. A pair needs both, so
+    /// that a value which belongs to a process varies.
+    shared: [Mutex<SharedProcesses>; 2],
+    /// The calls for one message of each kind whose lookup has begun. They are `None` until it has succeeded.
+    stacks: Mutex<BTreeMap<Kind, Option<Vec<TracedCall>>>>,
 }
 
 /// The results of one attempt at the first controls.
@@ -118,6 +124,7 @@ impl Recorder {
         context.loops = Arc::new(Loops::new(workloads.map(|one| &one.runs[0].calls[..])));
         context.has_no_sweeper =
             context.stride == Stride::Fast && !is_suspected(&manifest, afterward, flow);
+        context.has_recurring_job = recording.first.has_recurring_job;
         let mut routine = (*context.routine()).clone();
         routine.forget_slow_polls(MAX_AWAITED_UPKEEP, |call| {
             // Only with a preset do the queues show whether a job is waiting for such a poll.
@@ -131,10 +138,8 @@ impl Recorder {
             behavior,
             further: recording.further.clone(),
             begun: Mutex::default(),
-            stacks: kinds(&manifest)
-                .into_iter()
-                .map(|kind| (kind, OnceLock::new()))
-                .collect(),
+            shared: Default::default(),
+            stacks: Mutex::default(),
         }
     }
 
@@ -162,65 +167,78 @@ impl Recorder {
                 Arc::clone(begun.entry(id.clone()).or_default())
             };
             done.get_or_init(|| {
-                let result = slot.block_on(run_serial(context, &runs));
-                let result =
-                    result.unwrap_or_else(|error| Err(RehearsalError::Thread(error).into()));
+                let on_shared = runs.iter().map(|run| self.run_shared(run, context, slot));
+                let result = on_shared.collect::<Option<_>>().map_or_else(
+                    || {
+                        let result = slot.block_on(run_serial(context, &runs));
+                        result.unwrap_or_else(|error| Err(RehearsalError::Thread(error).into()))
+                    },
+                    Ok,
+                );
                 self.further
                     .insert(id, result.map_err(ExploreError::into_recorded));
             });
         }
     }
 
-    /// Returns the calls for one message of `kind`, each with its stacks. The first use costs a
-    /// rehearsal. Returns `None` if that fails, or the manifest turns source lines off.
-    pub(crate) fn calls_with_stacks(
-        &self,
-        kind: Option<&String>,
-        slot: &Slot,
-    ) -> Option<&[TracedCall]> {
-        if self
-            .context
-            .manifest()
-            .source
-            .as_ref()
-            .is_some_and(Vec::is_empty)
-        {
+    /// Makes `run` on processes that other controls share. Returns `None` if it needs fresh ones.
+    fn run_shared(&self, run: &Serial, context: &Context, slot: &Slot) -> Option<FaultFree> {
+        if !context.shares_processes() || !can_share_processes(run) {
             return None;
         }
-        let mut workloads = self.behavior.baseline.workloads.values();
-        let workload = workloads.find(|workload| workload.load.kind.as_ref() == kind)?;
-        let rehearse = || {
-            let mut context = self.context.careful();
-            // The control runs have noted the same files.
-            context.file_logs = None;
-            slot.block_on(run_with_stacks(
-                &context,
-                &workload.serial(&[1], Variant::FIRST),
-            ))
-            .ok()?
+        let task = Task {
+            context,
+            part: Part::FurtherControls,
+            setup: Setup::of(run),
+            run,
+            inspect: |_, _| (),
         };
-        self.stacks[&workload.load.kind]
-            .get_or_init(rehearse)
-            .as_deref()
+        // Waiting for another run takes less time than a start.
+        let shared = self.shared[usize::from(run.variant.is_second)].lock();
+        let made = (shared.unwrap_or_else(PoisonError::into_inner)).run(&task, slot);
+        if let Some(logs) = &context.file_logs {
+            logs.of(&run.load).extend(made.new_notes);
+        }
+        let result = made.run.ok();
+        result.filter(|result| has_usual_effects(&self.behavior, run, result))
+    }
+
+    fn stacks(&self) -> MutexGuard<'_, BTreeMap<Kind, Option<Vec<TracedCall>>>> {
+        self.stacks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the stacks of those `kinds` that lack them, unless the manifest turns source lines off.
+    pub(crate) fn record_stacks(&self, kinds: &BTreeSet<Kind>, slot: &Slot) {
+        if (self.context.manifest().source.as_ref()).is_some_and(Vec::is_empty) {
+            return;
+        }
+        let mut runs = Vec::new();
+        for workload in self.behavior.baseline.workloads.values() {
+            if kinds.contains(&workload.load.kind)
+                && let Entry::Vacant(entry) = self.stacks().entry(workload.load.kind.clone())
+            {
+                entry.insert(None);
+                runs.push(workload.serial(&[1], Variant::FIRST));
+            }
+        }
+        let calls = stacks::record(&self.context, &self.behavior, &runs, slot);
+        let kinds = runs.into_iter().map(|run| run.load.kind);
+        self.stacks().extend(kinds.zip(calls));
     }
 
     /// Looks up the source lines of `kinds`, and returns all that are known. A failure only loses lines.
     pub(crate) fn find_sources(
         self: &Arc<Self>,
-        kinds: BTreeSet<Option<String>>,
+        kinds: BTreeSet<Kind>,
         interrupt: &Interrupt,
-    ) -> Vec<(Option<String>, Vec<SourcedCall>)> {
-        let jobs = kinds.into_iter().map(|kind| {
-            let recorder = Arc::clone(self);
-            move |slot: &Slot| _ = recorder.calls_with_stacks(kind.as_ref(), slot)
-        });
-        let scheduler = Scheduler::new(self.context.request.jobs, 0);
-        scheduler
-            .run(jobs.enumerate(), || interrupt.is_raised())
-            .for_each(drop);
+    ) -> Vec<(Kind, Vec<SourcedCall>)> {
+        let recorder = Arc::clone(self);
+        let job = move |slot: &Slot| recorder.record_stacks(&kinds, slot);
+        let _ = run_jobs(vec![job], interrupt);
         let files = LazyCell::new(|| Files::new(self.context.manifest()));
+        let stacks = self.stacks();
         let sources = self.behavior.flows.iter().filter_map(|flow| {
-            let calls = self.stacks[&flow.kind].get()?.as_ref()?;
+            let calls = stacks.get(&flow.kind)?.as_ref()?;
             Some((flow.kind.clone(), source::find(flow, calls, &files)))
         });
         sources.collect()
@@ -229,7 +247,8 @@ impl Recorder {
     /// Says why the lines that were looked up so far are incomplete.
     pub(crate) fn explain_missing_sources(&self) -> BTreeSet<String> {
         let files = LazyCell::new(|| Files::new(self.context.manifest()));
-        let runs = self.stacks.values().filter_map(|calls| calls.get());
+        let stacks = self.stacks();
+        let runs = stacks.values();
         runs.flat_map(|calls| source::explain_gaps(calls.as_deref(), &files))
             .collect()
     }
@@ -256,7 +275,9 @@ pub(crate) fn new_context(
         housekeeping: Arc::default(),
         loops: Arc::default(),
         has_no_sweeper: false,
+        has_recurring_job: false,
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
+        start_cost: Arc::default(),
         budget: ControlBudget::default(),
         refused_connections: Refusals::default(),
         file_logs: None,

@@ -23,7 +23,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::ExploreError;
 use crate::observe::control::run_controls;
 use crate::observe::recorder::{new_context, run_jobs};
-use crate::observe::serial::{Setup, end_all, start_all, submit_all};
+use crate::observe::serial::Setup;
+use crate::observe::shared::{Made, SharedProcesses, Task};
 use crate::packed::pack;
 use crate::saved::{Results, Saved};
 use crate::system::deployment::Context;
@@ -152,15 +153,19 @@ fn replay_live(
         .map_err(RehearsalError::Thread)?
         .map_err(|error| error.after_refused_writes(&environment.file_access()))?;
     let controls = Arc::new(controls.recorded);
+    context.has_recurring_job = controls.has_recurring_job;
+    let may_share = names.len() > request.jobs.get() && context.shares_processes();
+    let shared = Arc::new(may_share.then(SharedProcesses::default));
     let jobs = names.iter().cloned().map(|name| {
         let context = context.clone();
         let controls = Arc::clone(&controls);
-        move |slot: &Slot| slot.block_on(replay_one(&context, name, &controls))
+        let shared = Arc::clone(&shared);
+        move |slot: &Slot| replay_one(&context, name, &controls, Option::as_ref(&shared), slot)
     });
     for (_, result) in
         Scheduler::new(request.jobs, 0).run(jobs.enumerate(), || interrupt.is_raised())
     {
-        on_replay(result.flatten().map_err(RehearsalError::Thread)?);
+        on_replay(result.map_err(RehearsalError::Thread)?);
     }
     if interrupt.is_raised() {
         Err(ExploreError::Interrupted)
@@ -169,27 +174,53 @@ fn replay_live(
     }
 }
 
-async fn replay_one(context: &Context, name: String, controls: &FirstControls) -> Replay {
-    let manifest = context.manifest();
+fn replay_one(
+    context: &Context,
+    name: String,
+    controls: &FirstControls,
+    shared: Option<&SharedProcesses>,
+    slot: &Slot,
+) -> Replay {
     let load = Load {
-        kind: Some(name.clone()),
+        kind: Some(name),
         messages: 1,
         ..Load::default()
     };
-    let mut requests = Vec::new();
-    let rehearsed = async {
-        let run = Serial::new(&load, Variant::FIRST, manifest.limits.observe);
-        let mut setup = Setup::of(&run);
-        setup.is_recorded = true;
-        let deployments = start_all(context, Part::Controls, std::iter::once(setup)).await?;
-        let results = submit_all(&deployments, &[run]).await;
-        requests = deployments[0].rehearsal().recording().0;
-        let runs = end_all(manifest, deployments, results).await?;
-        check_job(manifest, &load, &runs, &controls.idle_exceptions)?;
-        Ok::<_, ExploreError>(runs)
+    let run = Serial::new(&load, Variant::FIRST, context.manifest().limits.observe);
+    let mut setup = Setup::of(&run);
+    setup.is_recorded = true;
+    let task = Task {
+        context,
+        part: Part::Controls,
+        setup,
+        run: &run,
+        inspect: |deployment, _| deployment.rehearsal().recording().0,
+    };
+    let describe = |made| describe(context, &load, controls, made);
+    // The memory of a process may keep a sample from working, but cannot make it work.
+    let on_shared = shared.map(|shared| describe(shared.run(&task, slot)));
+    let on_shared = on_shared.filter(|replay| replay.effects.is_ok());
+    on_shared.unwrap_or_else(|| describe(task.run_alone(slot)))
+}
+
+fn describe(
+    context: &Context,
+    load: &Load,
+    controls: &FirstControls,
+    made: Made<Vec<RecordedCall>>,
+) -> Replay {
+    let manifest = context.manifest();
+    if let Some(logs) = &context.file_logs {
+        // Two samples often run the same functions, so the earlier notes count too.
+        logs.of(load).extend(made.log.notes());
     }
-    .await
-    .map_err(ExploreError::into_recorded);
+    let mut requests = made.inspected.unwrap_or_default();
+    let rehearsed = made.run.map_err(ExploreError::into_recorded);
+    let rehearsed = rehearsed.and_then(|run| {
+        let runs = [run];
+        check_job(manifest, load, &runs, &controls.idle_exceptions)?;
+        Ok(runs)
+    });
     // A job may ignore the error for a missing route, and do more once the route exists.
     requests.retain(|recorded| lacks_route(manifest, &recorded.normalized));
     let changed = rehearsed
@@ -214,7 +245,7 @@ async fn replay_one(context: &Context, name: String, controls: &FirstControls) -
         ),
     };
     Replay {
-        name,
+        name: load.kind.clone().unwrap_or_default(),
         has_no_job: flow.is_some_and(|flow| !has_job(&flow)),
         is_certain: !may_need_stub && rehearsed.as_ref().err().is_none_or(JudgeError::is_certain),
         is_reused: false,

@@ -3,14 +3,13 @@
 //! Each has one instance of every process and gets one message at a time, and each delivery waits
 //! for the job or request before it, so no race can affect it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::evidence::{AnsweredCall, FileAccess, Moment, Reason};
-use rehearsal_core::ids::Incarnation;
 use rehearsal_engine::rehearsal::{DeliveryOrder, Passed, Plan, RehearsalError};
 use rehearsal_manifest::{Manifest, Restart};
 use rehearsal_verdict::compare::State;
@@ -29,7 +28,6 @@ use rehearsal_verdict::{JudgeError, Mark};
 use crate::error::ExploreError;
 use crate::inject::kill_if_slow_to_exit;
 use crate::observe::overrun;
-use crate::source::TracedCall;
 use crate::system::deployment::{Context, Deployment, Ended, Paused, message};
 use crate::system::timings::Part;
 
@@ -53,7 +51,7 @@ pub(crate) struct Setup {
     /// The number of messages to declare.
     messages: u32,
     variant: Variant,
-    has_stacks: bool,
+    pub(crate) has_stacks: bool,
     /// Whether to keep whole calls and replies.
     pub(crate) is_recorded: bool,
 }
@@ -96,58 +94,6 @@ pub(crate) async fn submit_all(
         submit(run, deployment).await
     });
     try_join_all(results).await
-}
-
-/// Makes `run` with processes that record the stack of each call. Returns `None` if anything goes
-/// wrong, because the hooks may be the cause.
-pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<Vec<TracedCall>> {
-    let _timer = context.timings.begin(Part::SourceLines);
-    let mut setup = Setup::of(run);
-    setup.name = setup.name.replace("fault-free", "source-lines");
-    setup.has_stacks = true;
-    let deployment = start_all(context, Part::SourceLines, std::iter::once(setup))
-        .await
-        .ok()?
-        .pop()?;
-    let submitted = async {
-        deployment.wait_until_steady().await?;
-        submit(run, &deployment).await
-    };
-    let work = submitted.await.ok().map(|result| result.run.calls);
-    let traced = work.map(|work| trace(&deployment, &work));
-    deployment.end(Conclusion::Passed, Vec::new()).await;
-    traced
-}
-
-/// Returns the calls up to the end of `work`, each with its stacks.
-fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
-    let mut answered = deployment.calls().answered.clone();
-    answered.sort_by_key(|answered| answered.call.id);
-    let mut by_process: BTreeMap<&Incarnation, Vec<_>> = BTreeMap::new();
-    for AnsweredCall { call, .. } in &answered {
-        by_process
-            .entry(&call.incarnation)
-            .or_default()
-            .push(call.id);
-    }
-    let stacks = by_process
-        .iter()
-        .flat_map(|(process, calls)| deployment.rehearsal().stacks(process, calls));
-    let mut stacks: BTreeMap<_, _> = stacks.collect();
-    let work: BTreeSet<_> = work.iter().map(|answered| answered.call.id).collect();
-    let traced = answered
-        .iter()
-        .filter(|answered| Some(&answered.call.id) <= work.last())
-        .map(|answered| TracedCall {
-            process: answered.call.incarnation.role.clone(),
-            call: (*answered.call.normalized).clone(),
-            reply: answered.kind,
-            stacks: stacks.remove(&answered.call.id).unwrap_or_default(),
-            is_work: work.contains(&answered.call.id),
-            receives: answered.received > 0,
-            settles: answered.settled > 0,
-        });
-    traced.collect()
 }
 
 impl Setup {
@@ -520,26 +466,20 @@ pub(crate) async fn end_all(
     Ok(checked.collect::<Result<_, _>>()?)
 }
 
-/// Ends a fault-free run, and keeps its processes if they have a saved state and the run has passed.
+/// Ends a fault-free run, and keeps its processes if they have a saved state.
 pub(crate) async fn end_keeping(
     manifest: &Manifest,
     deployment: Deployment,
     result: Result<Unchecked, RehearsalError>,
-) -> Result<(FaultFree, Option<Paused>), ExploreError> {
+) -> (Result<FaultFree, ExploreError>, Option<Paused>) {
     let (conclusion, problems) = conclude(result.as_ref());
     let unfit = Some(Vec::new());
     let (ended, paused) = deployment.end_test(conclusion, problems, unfit).await;
-    let result = result.map_err(ExploreError::from);
-    match (
-        result.and_then(|result| Ok(result.check(manifest, ended)?)),
-        paused,
-    ) {
-        (Err(error), Some(paused)) => {
-            paused.end().await;
-            Err(error)
-        }
-        (run, paused) => Ok((run?, paused)),
-    }
+    let run = match result {
+        Ok(result) => result.check(manifest, ended).map_err(ExploreError::from),
+        Err(error) => Err(error.after(&ended.refusals).into()),
+    };
+    (run, paused)
 }
 
 fn conclude(result: Result<&Unchecked, &RehearsalError>) -> (Conclusion, Vec<String>) {

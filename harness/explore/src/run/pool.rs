@@ -6,20 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RoleName;
-use rehearsal_run::scheduler::Runtime;
 use rehearsal_verdict::model::reuse::Kind;
-use tokio::sync::oneshot;
 
 use crate::system::clock::now;
-use crate::system::deployment::Paused;
 use crate::system::file_logs::Subject;
+use crate::system::standby::{MIN_START_COST, Standby, Warm};
 
-/// Processes that start in less CPU time are not kept. A reset costs about a third of this, and has a risk.
-const MIN_START_COST: Duration = Duration::from_millis(300);
 /// A further deployment for a subject starts only if the tests that wait would take this many starts' time.
 const STARTS_PER_WAIT: u32 = 8;
 /// After this many failures, a kind stops reusing, unless it has had twice as many successes.
@@ -33,58 +28,6 @@ pub(crate) type Instances = BTreeSet<(RoleName, u32)>;
 pub(crate) struct Need {
     pub(crate) subject: Subject,
     pub(crate) instances: Instances,
-}
-
-/// A deployment between two tests, with the runtime that has its proxies.
-pub(crate) struct Warm {
-    pub(crate) runtime: Runtime,
-    pub(crate) deployment: Paused,
-}
-
-impl Warm {
-    pub(crate) fn end(self) {
-        self.runtime.block_on(self.deployment.end());
-    }
-}
-
-/// A [`Warm`] deployment whose proxies keep working on a thread of their own. Dropping this value ends it.
-struct Standby {
-    /// A value asks the thread for the deployment. Without one, the thread ends the deployment.
-    wake: Option<oneshot::Sender<()>>,
-    thread: Option<JoinHandle<Option<Warm>>>,
-}
-
-impl Standby {
-    fn new(warm: Warm) -> Option<Self> {
-        let (wake, woken) = oneshot::channel();
-        let wait = move || {
-            if warm.runtime.block_on(woken).is_ok() {
-                return Some(warm);
-            }
-            warm.end();
-            None
-        };
-        let thread = std::thread::Builder::new().name("standby".to_owned());
-        Some(Self {
-            wake: Some(wake),
-            thread: Some(thread.spawn(wait).ok()?),
-        })
-    }
-
-    fn wake(mut self) -> Option<Warm> {
-        self.wake.take()?.send(()).ok()?;
-        let result = self.thread.take()?.join();
-        result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    }
-}
-
-impl Drop for Standby {
-    fn drop(&mut self) {
-        self.wake = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
 }
 
 /// How the tests of one kind have fared on warm processes.

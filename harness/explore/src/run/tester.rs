@@ -111,8 +111,8 @@ struct Waiting<'a> {
 /// A use of one of the scheduler's slots.
 enum Task {
     Test(Box<TestCase>, Option<Ticket>),
-    /// Finds the source lines for this kind of message.
-    SourceLines(Option<String>),
+    /// Finds the source lines for these kinds of message.
+    SourceLines(BTreeSet<Option<String>>),
 }
 
 impl Tester {
@@ -174,9 +174,10 @@ impl Tester {
             let is_over = self.interrupt.is_raised() || is_late;
             // Source lines take longer than a test, so they start before the last tests do.
             if (is_over || pending.iter().map(Vec::len).sum::<usize>() <= spare)
-                && let Some(kind) = self.failing_kinds().pop_first()
+                && let kinds = std::mem::take(&mut *self.failing_kinds())
+                && !kinds.is_empty()
             {
-                return Some((unused_ids.next()?, Task::SourceLines(kind)));
+                return Some((unused_ids.next()?, Task::SourceLines(kinds)));
             }
             let round = pending
                 .iter_mut()
@@ -195,8 +196,8 @@ impl Tester {
                 Task::Test(test, ticket) => {
                     Some(tester.test(&test, inspect.as_ref(), ticket, slot))
                 }
-                Task::SourceLines(kind) => {
-                    tester.recorder.calls_with_stacks(kind.as_ref(), slot);
+                Task::SourceLines(kinds) => {
+                    tester.recorder.record_stacks(&kinds, slot);
                     None
                 }
             })

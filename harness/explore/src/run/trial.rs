@@ -28,11 +28,12 @@ use rehearsal_verdict::{FaultKind, Mark};
 use crate::inject::{self, FaultPhase, Persistence, prepare};
 use crate::observe::recorder::Recorder;
 use crate::run::excerpt::excerpt;
-use crate::run::pool::{Ticket, Warm};
+use crate::run::pool::Ticket;
 use crate::run::recovery::{Start, Watcher};
 use crate::run::second_run::run_again;
 use crate::system::clock::sleep;
 use crate::system::deployment::{Context, Deployment, Ended, Paused};
+use crate::system::standby::Warm;
 use crate::system::timings::Part;
 
 /// A deployment that is kept running for the user to look at.
@@ -274,7 +275,7 @@ impl<'a> Trial<'a> {
         deployment.set_up().await?;
         if let Some(ticket) = self.ticket
             && ticket.is_worth_keeping(deployment.cpu_time())
-            && let Err(reason) = deployment.save_state().await
+            && let Err(reason) = deployment.save_state(self.context).await
         {
             ticket.record_failure(reason.to_string());
         }

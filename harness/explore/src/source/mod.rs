@@ -19,6 +19,7 @@ use self::files::Owner;
 use rehearsal_verdict::model::flow::{Flow, Source, SourcedCall};
 
 /// One call of the run that records stacks.
+#[derive(Clone)]
 pub(crate) struct TracedCall {
     pub(crate) process: RoleName,
     pub(crate) call: NormalizedCall,

@@ -5,7 +5,7 @@ use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use rehearsal_checker::check::CheckResult;
@@ -28,8 +28,8 @@ use rehearsal_verdict::recording::control::Variant;
 use rehearsal_verdict::recording::test::Rejection;
 use rehearsal_verdict::timing::activity::{Activity, Calls};
 use rehearsal_verdict::timing::finish::{
-    MAX_STARTS, MIN_PAUSE, Pace, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
-    skipping_poll_interval,
+    MAX_STARTS, MIN_PAUSE, Pace, TICK, TimeLimit, Unfinished, is_only_delayed, is_starting,
+    poll_interval, skipping_poll_interval,
 };
 use rehearsal_verdict::timing::horizon::{Age, LATE, horizon};
 use rehearsal_verdict::timing::progress::{Loops, Progress};
@@ -41,6 +41,7 @@ use crate::system::clock::{now, sleep, wall_time};
 use crate::system::file_logs::FileLogs;
 use crate::system::on_demand::OnDemand;
 use crate::system::refusals::Refusals;
+use crate::system::standby::MIN_START_COST;
 use crate::system::start_limit::StartLimit;
 use crate::system::timings::{CpuMeter, Part, Timer, Timings};
 
@@ -60,6 +61,9 @@ const ID_DISTANCE: i64 = 110_000;
 /// has already been watched for `limits.observe`.
 const MAX_LATE_STALL: Duration = Duration::from_secs(5);
 
+/// A library looks for delayed jobs at least this often. `BullMQ` does so every ten seconds.
+const OVERDUE_POLL: Duration = Duration::from_secs(15);
+
 /// The routine as far as it is known. It changes only during the control runs.
 pub(crate) type SharedRoutine = watch::Receiver<Arc<Routine>>;
 
@@ -77,7 +81,11 @@ pub(crate) struct Context {
     pub(crate) loops: Arc<Loops>,
     /// Whether a wait may leap to its end once no work is pending. See [`rehearsal_verdict::behavior::sweepers`].
     pub(crate) has_no_sweeper: bool,
+    /// Whether the next run of a job waits in a queue even without any message.
+    pub(crate) has_recurring_job: bool,
     pub(crate) starts: StartLimit,
+    /// The CPU time in which the processes of the first deployment have started.
+    pub(crate) start_cost: Arc<OnceLock<Duration>>,
     pub(crate) budget: ControlBudget,
     pub(crate) refused_connections: Refusals,
     /// `None` if the results will not be saved.
@@ -94,6 +102,13 @@ impl Context {
 
     pub(crate) fn routine(&self) -> Arc<Routine> {
         Arc::clone(&self.routine.borrow())
+    }
+
+    /// Returns whether fault-free runs should [share their processes](crate::observe::shared).
+    pub(crate) fn shares_processes(&self) -> bool {
+        self.request.reuse
+            && self.stride == Stride::Fast
+            && self.start_cost.get() >= Some(&MIN_START_COST)
     }
 
     /// Returns a copy whose deployments take no shortcuts.
@@ -204,10 +219,14 @@ impl Context {
             .for_next_test(&lasting.rehearsal.incarnations())
             .into();
         let now = lasting.rehearsal.timekeeper().time().wall_time();
-        Ok(Deployment {
+        let deployment = Deployment {
             earlier_tests: lasting.saved_at.get().map(|saved_at| *saved_at..now),
             ..self.begin(lasting, started, plan, load)
-        })
+        };
+        if self.has_recurring_job {
+            deployment.await_overdue_jobs().await;
+        }
+        Ok(deployment)
     }
 
     fn begin(&self, lasting: Lasting, started: Moment, plan: &Plan, load: &Load) -> Deployment {
@@ -357,9 +376,13 @@ impl Deployment {
         }
     }
 
+    pub(crate) fn count_cpu_for(&self, part: Part) {
+        self.lasting.switch(part);
+    }
+
     /// Begins another part of a test.
     pub(crate) fn begin_part<'t>(&self, timings: &'t Timings, part: Part) -> Timer<'t> {
-        self.lasting.switch(part);
+        self.count_cpu_for(part);
         timings.begin(part)
     }
 
@@ -904,11 +927,20 @@ impl Deployment {
     }
 
     /// Remembers the current state, from which further tests can then start.
-    pub(crate) async fn save_state(&self) -> Result<(), NotReusable> {
-        self.rehearsal().save_state().await?;
+    pub(crate) async fn save_state(&self, context: &Context) -> Result<(), NotReusable> {
+        let is_next_run = |reason: &Reason| context.has_recurring_job && is_only_delayed(reason);
+        self.rehearsal().save_state(is_next_run).await?;
         let now = self.rehearsal().timekeeper().time().wall_time();
         self.lasting.saved_at.get_or_init(|| now);
         Ok(())
+    }
+
+    /// A reset brings back a run of a recurring job whose time may have passed. This lets it finish before the
+    /// workload. An error shows again in the test.
+    async fn await_overdue_jobs(&self) {
+        self.pass(OVERDUE_POLL).await;
+        let is_done = async |pending: &[Reason], _| Ok(pending.iter().all(is_only_delayed));
+        let _ = self.watch(is_done).await;
     }
 
     /// Stops the deployment. `problems` are recorded in the history.

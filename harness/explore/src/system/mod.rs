@@ -6,5 +6,6 @@ pub(crate) mod deployment;
 pub(crate) mod file_logs;
 pub(crate) mod on_demand;
 pub(crate) mod refusals;
+pub(crate) mod standby;
 pub(crate) mod start_limit;
 pub(crate) mod timings;

@@ -10,11 +10,13 @@ use rehearsal_core::ids::{Incarnation, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::Manifest;
 
+use crate::behavior::Behavior;
 use crate::judge::test::Judge;
 use crate::model::flow::Flow;
 use crate::model::point::{CrashPoint, Phase};
 use crate::model::routine::Routine;
 use crate::model::trace::GeneratedNames;
+use crate::recording::control::{FaultFree, Purpose, Serial};
 use crate::recording::test::Observed;
 
 /// How often each role has made each call.
@@ -48,6 +50,13 @@ impl<'a> Usual<'a> {
         effects
     }
 
+    /// Returns whether the `calls` for `messages` messages have had all usual effects, and no others.
+    fn is_matched_by(&self, calls: &'a [AnsweredCall], messages: u32) -> bool {
+        let made = self.effects(calls.iter());
+        let allowed = self.effects(self.calls.iter());
+        is_within(&allowed, &made, 1) && is_within(&made, &allowed, messages)
+    }
+
     /// Returns whether the `calls` for `messages` messages have had the usual effects, up to the `hit` of
     /// the fault at `point`. Without a hit, all calls count.
     pub(super) fn is_followed_by(
@@ -57,18 +66,17 @@ impl<'a> Usual<'a> {
         point: &CrashPoint,
         hit: Option<&Hit>,
     ) -> bool {
-        let is_early = |answered: &&AnsweredCall| {
-            hit.is_none_or(|hit| answered.answered <= hit.at && answered.call.id != hit.call)
+        let Some(hit) = hit else {
+            return self.is_matched_by(calls, messages);
         };
+        let is_early =
+            |answered: &&AnsweredCall| answered.answered <= hit.at && answered.call.id != hit.call;
         let made = self.effects(calls.iter().filter(is_early));
         let allowed = self.effects(self.calls.iter());
         // Other processes go on at their own speed, so only the one with the fault must have got this far.
         let own = || {
             let calls = self.calls.iter();
             calls.filter(|answered| answered.call.incarnation.role == point.process)
-        };
-        let Some(hit) = hit else {
-            return is_within(&allowed, &made, 1) && is_within(&made, &allowed, messages);
         };
         let mut at_point = own().filter(|answered| self.counts_toward(point, answered));
         let is_on_time = at_point.nth(point.nth as usize - 1).is_none_or(|target| {
@@ -140,6 +148,46 @@ pub fn has_usual_start(judge: &Judge<'_>, observed: &Observed, calls: &[Answered
     let work = &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
     let hit = observed.hits.first().and_then(Option::as_ref);
     usual.is_followed_by(work, judge.workload.load.messages, point, hit)
+}
+
+/// Returns whether [`has_usual_effects`] can vouch for `run` on processes that other control runs share. Those
+/// must also keep their clock near the time for which the rows of a sample are loaded.
+pub fn can_share_processes(run: &Serial) -> bool {
+    run.late.is_empty()
+        && match run.variant.purpose {
+            Purpose::First
+            | Purpose::Resampled { .. }
+            | Purpose::Refining
+            | Purpose::OtherOrder
+            | Purpose::OtherOrderAgain
+            | Purpose::SubmittedTwice => true,
+            Purpose::PromptLateWork
+            | Purpose::AfterRestart
+            | Purpose::Aged(_)
+            | Purpose::NextRun(_)
+            | Purpose::QueuedJobs
+            | Purpose::Rival => false,
+        }
+}
+
+/// Returns whether the first message of `run` has had the same effects in `result` as on fresh processes.
+pub fn has_usual_effects(behavior: &Behavior, run: &Serial, result: &FaultFree) -> bool {
+    let kind = run.load.kind_of(run.order[0]);
+    let mut workloads = behavior.baseline.workloads.values();
+    let workload = workloads.find(|workload| workload.load.kind.as_deref() == kind);
+    let flow = behavior
+        .flows
+        .iter()
+        .find(|flow| flow.kind.as_deref() == kind);
+    workload.zip(flow).is_some_and(|(workload, flow)| {
+        let usual = Usual {
+            calls: &workload.runs[0].calls,
+            flow,
+            routine: workload.routine(),
+            generated: &behavior.baseline.generated_names,
+        };
+        usual.is_matched_by(&result.calls, 1)
+    })
 }
 
 /// Returns the processes that must not run another test, after one that did not pass. `hits` has the

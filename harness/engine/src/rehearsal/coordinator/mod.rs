@@ -153,6 +153,7 @@ impl Coordinator {
         let history = self.history();
         let open = self.0.shared.state().journal.open_calls(Clone::clone);
         self.0.call_survey.start_over();
+        self.call_recording().start_over();
         let earlier = history.start_over(directory)?;
         self.0.shared.start_over();
         self.0.deliveries.start_over();

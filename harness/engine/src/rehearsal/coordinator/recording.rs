@@ -29,6 +29,11 @@ impl Recording {
         self.recorded().get_or_insert_default();
     }
 
+    /// Forgets the calls of an earlier test.
+    pub(super) fn start_over(&self) {
+        self.recorded().iter_mut().for_each(Vec::clear);
+    }
+
     pub(crate) fn start_positions(&self) {
         self.positions.get_or_init(Mutex::default);
     }
