@@ -1,4 +1,4 @@
-/* Records the stack of the thread that writes to a TCP socket, for Python, Ruby and Java.
+/* Records the stack of the thread that writes to a TCP socket, for Python, Ruby, Java and Rust.
  *
  * REHEARSE_STACKS=FILE appends one line for each write, in the format that src/stacks.rs describes.
  * The data itself is never recorded. The interpreters are found at run time, and only their C
@@ -7,6 +7,7 @@
 #include "interpreter.h"
 #include "stacks.h"
 
+#include <link.h>
 #include <netinet/in.h>
 #include <pthread.h>
 #include <sys/mman.h>
@@ -145,6 +146,30 @@ static void add_java(struct line *line) {
     JNI(POP_FRAME, nullptr);
 }
 
+struct unwinding { struct line *line; uintptr_t base; int count; };
+
+/* The first object is the program itself. */
+static int note_base(struct dl_phdr_info *object, size_t, void *base) {
+    *(uintptr_t *)base = object->dlpi_addr;
+    return 1;
+}
+
+/* Returns 0 to get the next frame. */
+static int add_address(void *context, struct unwinding *unwinding) {
+    add(unwinding->line, " %llx", (unsigned long long)((uintptr_t)CALL(_Unwind_GetIP, context) - unwinding->base));
+    return ++unwinding->count == MAX_FRAMES;
+}
+
+/* Uses the unwinder that a Rust program has loaded for its panics. The harness looks the addresses up. */
+static void add_native(struct line *line) {
+    char program[PATH_MAX] = "";
+    struct unwinding unwinding = {line, 0, 0};
+    if (readlink("/proc/self/exe", program, sizeof program - 1) < 0) return;
+    dl_iterate_phdr(note_base, &unwinding.base);
+    add(line, "@%s\x1f", program);
+    CALL(_Unwind_Backtrace, add_address, &unwinding);
+}
+
 /* Returns how many bytes have been written to a TCP socket, or -1 for any other file. The kernel also
  * counts those that did not come through this library, such as the bytes of `sendfile`. */
 static int64_t position_of(int file) {
@@ -169,6 +194,8 @@ static void record(int file, int64_t start, ssize_t count) {
     if (SYMBOL(PyFrame_GetBack)) add_python(&line);
     else if (SYMBOL(rb_profile_frames)) add_ruby(&line);
     else if (SYMBOL(JNI_GetCreatedJavaVMs)) add_java(&line);
+    /* Node.js has an unwinder too, but hooks/stacks.cjs records its stacks. */
+    else if (SYMBOL(_Unwind_Backtrace) && !SYMBOL(napi_create_function)) add_native(&line);
     int log = line.length > header ? open(path, O_WRONLY | O_APPEND | O_CLOEXEC) : -1;
     line.text[line.length++] = '\n';
     if (log >= 0 && write(log, line.text, line.length) < 0) {}

@@ -9,7 +9,8 @@
 //! `START` and `END` count the bytes of the connection. `LAYER` is `wire`, or `tls` if they count the
 //! bytes before encryption. `STACK` has a `FILE␟LINE␟FUNCTION␞` for each frame, from the innermost
 //! on. An empty frame precedes the *origin*: the frames that started this task or callback. Java's
-//! `STACK` is what `Arrays.toString` makes of a stack trace.
+//! `STACK` is what `Arrays.toString` makes of a stack trace. That of a compiled program is
+//! `@EXECUTABLE␟` and its return addresses in hex.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -35,6 +36,16 @@ pub struct Stack {
     pub origin: Option<Vec<Frame>>,
     /// In Node, the callback that wrote on behalf of the origin. It is 0 in any other case.
     pub callback: u64,
+    /// What a compiled program records instead of `frames`.
+    pub native: Option<NativeStack>,
+}
+
+/// A stack that only the debug information of its program can explain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NativeStack {
+    pub program: PathBuf,
+    /// The return addresses as the program's file has them. Those in a shared library lie outside that file.
+    pub addresses: Vec<u64>,
 }
 
 /// The place of a request's last byte in its connection.
@@ -202,6 +213,10 @@ fn parse_write(line: &str) -> Option<((u16, u16), Write)> {
                 .collect(),
             ..Stack::default()
         },
+        None if let Some(native) = frames.strip_prefix('@') => Stack {
+            native: Some(parse_native(native)?),
+            ..Stack::default()
+        },
         None => parse_stack(frames),
     };
     stack.callback = callback.parse().ok()?;
@@ -211,6 +226,16 @@ fn parse_write(line: &str) -> Option<((u16, u16), Write)> {
         stack,
     };
     Some(((own.parse().ok()?, peer.parse().ok()?), write))
+}
+
+fn parse_native(text: &str) -> Option<NativeStack> {
+    let (program, addresses) = text.split_once('\x1f')?;
+    let addresses = addresses.split_whitespace();
+    let addresses = addresses.map(|digits| u64::from_str_radix(digits, 16).ok());
+    Some(NativeStack {
+        program: program.into(),
+        addresses: addresses.collect::<Option<_>>()?,
+    })
 }
 
 fn parse_stack(text: &str) -> Stack {

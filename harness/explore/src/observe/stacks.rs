@@ -11,7 +11,7 @@ use rehearsal_verdict::recording::control::{FaultFree, Serial};
 
 use crate::observe::serial::Setup;
 use crate::observe::shared::{SharedProcesses, Task};
-use crate::source::TracedCall;
+use crate::source::{Programs, TracedCall};
 use crate::system::deployment::{Context, Deployment};
 use crate::system::timings::Part;
 
@@ -68,6 +68,10 @@ fn trace(deployment: &Deployment, run: Option<&FaultFree>) -> Option<Vec<TracedC
         .iter()
         .flat_map(|(process, calls)| deployment.rehearsal().stacks(process, calls));
     let mut stacks: BTreeMap<_, _> = stacks.collect();
+    let mut programs = Programs::default();
+    for stack in stacks.values_mut().flatten() {
+        programs.resolve(stack);
+    }
     let work: BTreeSet<_> = work.iter().map(|answered| answered.call.id).collect();
     let traced = answered
         .iter()

@@ -97,7 +97,7 @@ impl Files {
 
     /// Decides whether a frame's file belongs to the application or to a library.
     fn find_owner(&self, file: &str) -> Owner {
-        if let Some(owner) = self.go_owner(file) {
+        if let Some(owner) = self.go_owner(file).or_else(|| self.rust_owner(file)) {
             return owner;
         }
         let path = self.root.join(file);
@@ -183,6 +183,23 @@ impl Files {
         Some(own.map_or(Owner::Other, Owner::Application))
     }
 
+    /// Returns the owner of a Rust file if its path says more than that of a script would.
+    fn rust_owner(&self, file: &str) -> Option<Owner> {
+        let path = self.root.join(file);
+        path.extension().filter(|extension| *extension == "rs")?;
+        // Cargo keeps a crate in `registry/src/INDEX/NAME-VERSION` or in `git/checkouts/NAME-HASH`.
+        let name = if let Some((_, rest)) = file.split_once("/registry/src/") {
+            without_version(rest.split('/').nth(1)?)
+        } else if let Some((_, rest)) = file.split_once("/git/checkouts/") {
+            rest.split('/').next()?.rsplit_once('-')?.0.to_owned()
+        } else {
+            // Unlike any other `bin`, this one has the application's own code.
+            let is_inside = self.directories.iter().any(|own| path.starts_with(own));
+            return (is_inside && file.contains("src/bin/")).then_some(Owner::Application(path));
+        };
+        Some(Owner::Package(name))
+    }
+
     /// Describes a frame of the application.
     pub(super) fn line(&self, frame: &Frame) -> Option<Source> {
         let Owner::Application(path) = self.owner(&frame.file) else {
@@ -228,16 +245,18 @@ fn package(path: &Path) -> Option<(String, PathBuf)> {
         .rposition(|part| PACKAGE_DIRECTORIES.contains(part))?;
     let name = match (parts[at], &parts[at + 1..]) {
         (_, [scope, name, ..]) if scope.starts_with('@') => format!("{scope}/{name}"),
-        // The directory of a gem ends with its version.
-        ("gems", [name, ..]) => name
-            .split('-')
-            .take_while(|part| !part.starts_with(char::is_numeric))
-            .collect::<Vec<_>>()
-            .join("-"),
+        ("gems", [name, ..]) => without_version(name),
         (_, [name, ..]) => name.trim_end_matches(".py").to_owned(),
         _ => return None,
     };
     Some((name, parts[at + 1..].iter().collect()))
+}
+
+/// Returns the name of the gem or crate in `directory`.
+fn without_version(directory: &str) -> String {
+    let parts = directory.split('-');
+    let name = parts.take_while(|part| !part.starts_with(char::is_numeric));
+    name.collect::<Vec<_>>().join("-")
 }
 
 fn is_jvm_file(path: &Path) -> bool {
@@ -298,6 +317,16 @@ mod tests {
             ("<frozen runpy>", "-"),
             ("/usr/lib/python3.11/socket.py", "-"),
             ("java/net/Socket.java", "-"),
+            ("/app/src/bin/worker.rs", "own"),
+            (
+                "/app/.cargo/registry/src/a-1f/sqlx-core-0.9.1/src/a.rs",
+                "sqlx-core",
+            ),
+            (
+                "/root/.cargo/git/checkouts/my-jobs-1f2e/3c4d/src/a.rs",
+                "my-jobs",
+            ),
+            ("/rustc/1f2e/library/std/src/net/tcp.rs", "-"),
         ] {
             assert_eq!(owner(file), expected, "{file}");
         }

@@ -4,6 +4,7 @@
 //! a missing one is better than a wrong one, so every rule here gives up when it is in doubt.
 
 mod files;
+mod native;
 mod packages;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -16,6 +17,7 @@ use rehearsal_engine::rehearsal::{Frame, Stack};
 
 pub(crate) use self::files::Files;
 use self::files::Owner;
+pub(crate) use self::native::Programs;
 use rehearsal_verdict::model::flow::{Flow, Source, SourcedCall};
 
 /// One call of the run that records stacks.
@@ -339,7 +341,7 @@ mod tests {
                 stacks: vec![Stack {
                     frames: frames(own),
                     origin: origin.map(frames),
-                    callback: 0,
+                    ..Stack::default()
                 }],
                 is_work: !name.ends_with('?'),
                 receives: name.starts_with("receive"),
