@@ -169,7 +169,13 @@ impl Files {
             .filter(|extension| *extension == "go" || *extension == "s")?;
         // The directory of a downloaded module ends with its version.
         if let Some((module, _)) = file.split_once("@v") {
-            return Some(Owner::Package(module.rsplit('/').next()?.to_owned()));
+            // From its second major version on, the path of a module ends as in `pgx/v5`.
+            let is_major = |part: &str| {
+                part.strip_prefix('v')
+                    .is_some_and(|rest| rest.parse::<u32>().is_ok())
+            };
+            let name = module.rsplit('/').find(|part| !is_major(part))?;
+            return Some(Owner::Package(name.to_owned()));
         }
         if path.is_absolute() {
             return None;
@@ -345,6 +351,10 @@ mod tests {
         assert_eq!(
             files.owner("/go/pkg/mod/github.com/hibiken/asynq@v0.26.0/server.go"),
             Owner::Package("asynq".to_owned())
+        );
+        assert_eq!(
+            files.owner("github.com/jackc/pgx/v5@v5.7.0/conn.go"),
+            Owner::Package("pgx".to_owned())
         );
     }
 }
