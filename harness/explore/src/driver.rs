@@ -70,8 +70,6 @@ pub enum Progress<'a> {
         kind: Option<&'a str>,
         reason: &'a str,
     },
-    /// Some findings lack their source line for this reason.
-    NoSourceLine(&'a str),
     /// A test has a wrong state, but is not over yet.
     Suspected(&'a Suspicion),
     /// A test has finished.
@@ -405,13 +403,6 @@ fn test(
     let failing = failing.map(|finding| finding.tests[0].kind.clone());
     let failing = failing.filter(|kind| !behavior.reuse.kinds.contains(kind));
     let sources = recorder.find_sources(failing.collect(), interrupt);
-    for reason in recorder
-        .explain_missing_sources()
-        .iter()
-        .filter(|_| !interrupt.is_raised())
-    {
-        (run.on_progress)(Progress::NoSourceLine(reason));
-    }
     let known = &mut run.recording.sources;
     known.retain(|(kind, _)| sources.iter().all(|(newer, _)| newer != kind));
     known.extend(sources);

@@ -144,6 +144,7 @@ pub(crate) fn flow(names: &str) -> Flow {
         reply: ReplyKind::Data,
         kind: kind_of(name),
         source: None,
+        missing_line: None,
         job: None,
         partition: None,
     });

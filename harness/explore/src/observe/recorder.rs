@@ -238,19 +238,14 @@ impl Recorder {
         let files = LazyCell::new(|| Files::new(self.context.manifest()));
         let stacks = self.stacks();
         let sources = self.behavior.flows.iter().filter_map(|flow| {
-            let calls = stacks.get(&flow.kind)?.as_ref()?;
+            let calls = stacks.get(&flow.kind)?.as_deref();
+            // An interrupt is not a failure of the run.
+            if calls.is_none() && interrupt.is_raised() {
+                return None;
+            }
             Some((flow.kind.clone(), source::find(flow, calls, &files)))
         });
         sources.collect()
-    }
-
-    /// Says why the lines that were looked up so far are incomplete.
-    pub(crate) fn explain_missing_sources(&self) -> BTreeSet<String> {
-        let files = LazyCell::new(|| Files::new(self.context.manifest()));
-        let stacks = self.stacks();
-        let runs = stacks.values();
-        runs.flat_map(|calls| source::explain_gaps(calls.as_deref(), &files))
-            .collect()
     }
 }
 

@@ -18,7 +18,7 @@ use rehearsal_engine::rehearsal::{Frame, Stack};
 pub(crate) use self::files::Files;
 use self::files::Owner;
 pub(crate) use self::native::Programs;
-use rehearsal_verdict::model::flow::{Flow, Source, SourcedCall};
+use rehearsal_verdict::model::flow::{Flow, MissingLine, Source, SourcedCall};
 
 /// One call of the run that records stacks.
 #[derive(Clone)]
@@ -52,8 +52,19 @@ impl Attributed<'_> {
     }
 }
 
-/// Returns the calls that belong to the work of `flow`, each with its source if that is certain.
-pub(crate) fn find(flow: &Flow, calls: &[TracedCall], files: &Files) -> Vec<SourcedCall> {
+/// Returns the calls that belong to the work of `flow`, each with its source if that is certain. `calls` is `None`
+/// if the run that records stacks has failed.
+pub(crate) fn find(flow: &Flow, calls: Option<&[TracedCall]>, files: &Files) -> Vec<SourcedCall> {
+    let Some(calls) = calls else {
+        let unknown = flow.calls.iter().map(|call| SourcedCall {
+            process: call.process.clone(),
+            call: Arc::new(call.call.clone()),
+            reply: call.reply,
+            source: None,
+            missing_line: Some(MissingLine::RunFailed),
+        });
+        return unknown.collect();
+    };
     let mut sources = Vec::new();
     for process in calls
         .iter()
@@ -65,46 +76,33 @@ pub(crate) fn find(flow: &Flow, calls: &[TracedCall], files: &Files) -> Vec<Sour
             .filter(|call| call.process == *process)
             .collect();
         let found = attribute(&own, flow, files);
+        let of_process = missing_in_process(&own, files);
         let work = own.into_iter().zip(found).filter(|(call, _)| call.is_work);
         sources.extend(work.map(|(traced, source)| SourcedCall {
             process: traced.process.clone(),
             call: Arc::new(traced.call.clone()),
             reply: traced.reply,
+            missing_line: of_process.or(match (&source, traced.stacks.len()) {
+                (Some(_), _) => None,
+                (None, 1) => Some(MissingLine::OtherTask),
+                (None, _) => Some(MissingLine::Ambiguous),
+            }),
             source,
         }));
     }
     sources
 }
 
-/// Says why the work of a process has no source lines at all, for each such process. `calls` is `None` if the
-/// run that records stacks has failed.
-pub(crate) fn explain_gaps(calls: Option<&[TracedCall]>, files: &Files) -> Vec<String> {
-    let Some(calls) = calls else {
-        return vec!["the run that records stacks has failed; its logs are in `source-lines*` in the run's directory".to_owned()];
-    };
-    let mut stacks: BTreeMap<&RoleName, Vec<&Stack>> = BTreeMap::new();
-    for call in calls.iter().filter(|call| call.is_work) {
-        stacks
-            .entry(&call.process)
-            .or_default()
-            .extend(&call.stacks);
+/// Returns the reason if none of the `calls` of one process can have a line.
+fn missing_in_process(calls: &[&TracedCall], files: &Files) -> Option<MissingLine> {
+    let stacks = calls.iter().flat_map(|call| &call.stacks);
+    let frames = stacks.flat_map(|stack| stack.frames.iter().chain(stack.origin.iter().flatten()));
+    let mut frames = frames.peekable();
+    if frames.peek().is_none() {
+        return Some(MissingLine::NoStacks);
     }
-    let explain = |(process, stacks): (&RoleName, Vec<&Stack>)| {
-        let frames = stacks
-            .iter()
-            .flat_map(|stack| stack.frames.iter().chain(stack.origin.iter().flatten()));
-        let mut frames = frames.peekable();
-        if frames.peek().is_none() {
-            return Some(format!(
-                "`{process}` shows no stacks; that needs Python, Ruby, Node.js, Java, or Go on x86-64 without `-buildmode=pie`"
-            ));
-        }
-        let has_own = frames.any(|frame| matches!(files.owner(&frame.file), Owner::Application(_)));
-        (!has_own).then(|| {
-            format!("the stacks of `{process}` have only files of libraries; if some are yours, list their directory or package under `source`")
-        })
-    };
-    stacks.into_iter().filter_map(explain).collect()
+    let has_own = frames.any(|frame| matches!(files.owner(&frame.file), Owner::Application(_)));
+    (!has_own).then_some(MissingLine::OnlyLibraries)
 }
 
 /// Returns the source of each of the `calls` of one process.
@@ -301,6 +299,7 @@ mod tests {
             kind: CallKind::Write,
             is_awaited: true,
             source: None,
+            missing_line: None,
             job: None,
             partition: None,
         });
@@ -312,7 +311,7 @@ mod tests {
 
     /// Each row is a call and its stack. `a:3` is a line of the application, a word is a package, and
     /// the frames after `|` are the origin. A call with `?` comes before the submission.
-    fn sources(rows: &[(&str, &str)]) -> Vec<String> {
+    fn traced(rows: &[(&str, &str)]) -> Flow {
         let frames = |text: &str| -> Vec<Frame> {
             let frame = |word: &str| Frame {
                 file: word
@@ -352,8 +351,17 @@ mod tests {
             }
         });
         let mut flow = flow(&work.join(", "));
-        flow.attach_sources(&find(&flow, &calls.collect::<Vec<_>>(), &Files::at("/app")));
-        flow.calls
+        flow.attach_sources(&find(
+            &flow,
+            Some(&calls.collect::<Vec<_>>()),
+            &Files::at("/app"),
+        ));
+        flow
+    }
+
+    fn sources(rows: &[(&str, &str)]) -> Vec<String> {
+        traced(rows)
+            .calls
             .iter()
             .map(|call| call.source.as_ref().map_or("-".to_owned(), Source::label))
             .collect()
@@ -367,6 +375,23 @@ mod tests {
             ("delete", "redis jobs jobs a:30"),
         ];
         assert_eq!(sources(&rows), ["inside jobs", "a:7", "inside jobs"]);
+    }
+
+    #[test]
+    fn a_call_without_a_line_has_a_reason() {
+        let reason = |rows| traced(rows).calls[0].missing_line;
+        assert_eq!(reason(&[("insert", "pg a:7")]), None);
+        assert_eq!(reason(&[("insert", "")]), Some(MissingLine::NoStacks));
+        assert_eq!(
+            reason(&[("insert", "pg jobs")]),
+            Some(MissingLine::OnlyLibraries)
+        );
+        assert_eq!(
+            reason(&[("post", "http |"), ("insert", "pg a:7")]),
+            Some(MissingLine::OtherTask)
+        );
+        let failed = find(&flow("insert"), None, &Files::at("/app"));
+        assert_eq!(failed[0].missing_line, Some(MissingLine::RunFailed));
     }
 
     #[test]

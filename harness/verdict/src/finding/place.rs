@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::judge::damage::Window;
 use crate::model::fault_kind::FaultKind;
-use crate::model::flow::{Flow, FlowCall, Source};
+use crate::model::flow::{Flow, FlowCall, MissingLine, Source};
 
 /// A line of the application's source code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,10 +16,12 @@ pub struct Location {
 }
 
 /// The code around a fault.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Place {
     summary: String,
     sources: Vec<Source>,
+    /// Why none of the `sources` is a line.
+    missing_line: Option<MissingLine>,
 }
 
 impl Place {
@@ -28,15 +30,32 @@ impl Place {
         let test = &window.example().test;
         let source = |call: Option<&FlowCall>| call?.source.clone();
         let bounds = window.bounds(flow);
-        if test.fault.kills() && bounds != [None, None] {
-            Self::between(bounds.map(source))
+        let target = flow.target(test);
+        let (place, calls) = if test.fault.kills() && bounds != [None, None] {
+            (Self::between(bounds.map(source)), bounds)
         } else if test.fault == FaultKind::Race
             && source(blamed).is_some()
-            && source(flow.target(test)).is_some()
+            && source(target).is_some()
         {
-            Self::between([blamed, flow.target(test)].map(source))
+            (
+                Self::between([blamed, target].map(source)),
+                [blamed, target],
+            )
         } else {
-            source(flow.target(test)).map(|source| Self::new("at", source))
+            (
+                source(target).map(|source| Self::new("at", source)),
+                [target, None],
+            )
+        };
+        let is_line = |call: &FlowCall| matches!(call.source, Some(Source::Line { .. }));
+        let mut calls = calls.into_iter().flatten();
+        let has_line = calls.clone().any(is_line);
+        match calls.find_map(|call| call.missing_line) {
+            Some(reason) if !has_line => Some(Self {
+                missing_line: Some(reason),
+                ..place.unwrap_or_default()
+            }),
+            _ => place,
         }
     }
 
@@ -46,6 +65,7 @@ impl Place {
             [Some(first), Some(second)] => Self {
                 summary: format!("between {} and {}", name(&first), name(&second)),
                 sources: vec![first, second],
+                missing_line: None,
             },
             [Some(first), None] => Self::new("after", first),
             [None, Some(second)] => Self::new("before", second),
@@ -61,10 +81,11 @@ impl Place {
         Self {
             summary,
             sources: vec![source],
+            missing_line: None,
         }
     }
 
-    /// Returns each line of code, or else says which library makes the calls.
+    /// Returns each line of code, or else says which library makes the calls, or why the line is unknown.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for source in &self.sources {
@@ -88,6 +109,10 @@ impl Place {
         if lines.len() < self.sources.len() {
             lines.insert(0, self.summary.clone());
         }
+        lines.extend(
+            self.missing_line
+                .map(|reason| format!("no line, because {}", explain(reason))),
+        );
         lines
     }
 
@@ -106,6 +131,24 @@ impl Place {
             _ => None,
         });
         locations.collect()
+    }
+}
+
+fn explain(reason: MissingLine) -> &'static str {
+    match reason {
+        MissingLine::RunFailed => {
+            "the run that records stacks has failed; its logs are in `source-lines*` in the run's directory"
+        }
+        MissingLine::NoStacks => {
+            "its process shows no stack; that needs Python, Ruby, Node.js, Java, Rust with debug information, or Go on x86-64 without `-buildmode=pie`"
+        }
+        MissingLine::OnlyLibraries => {
+            "no stack of its process has a file of yours; list your directories or packages under `source`, and keep their debug information"
+        }
+        MissingLine::OtherTask => "a library sends the call from a task or thread of its own",
+        MissingLine::Ambiguous => {
+            "the run that records stacks has not made the call from exactly one line"
+        }
     }
 }
 

@@ -68,6 +68,9 @@ pub struct FlowCall {
     /// Only people read this. It affects no verdict and no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
+    /// Why `source` is not a line, if it was looked up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_line: Option<MissingLine>,
     /// The name of the job that the call enqueues, takes or finishes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
@@ -92,6 +95,22 @@ pub enum Source {
     Library(String),
 }
 
+/// The reason why a call has no source line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MissingLine {
+    /// The run that records stacks has failed.
+    RunFailed,
+    /// Its process has recorded no frame for any call.
+    NoStacks,
+    /// No stack of its process has a frame of the application.
+    OnlyLibraries,
+    /// Its own stack does not lead to the code that has asked for it.
+    OtherTask,
+    /// The run that records stacks has not made it, or has made it from several lines.
+    Ambiguous,
+}
+
 /// One call of the run that records stacks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SourcedCall {
@@ -100,6 +119,8 @@ pub struct SourcedCall {
     pub call: Arc<NormalizedCall>,
     pub reply: ReplyKind,
     pub source: Option<Source>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_line: Option<MissingLine>,
 }
 
 impl Source {
@@ -248,6 +269,7 @@ impl FlowCall {
             is_awaited: answered.is_awaited,
             names_message: answered.call.names_message,
             source: None,
+            missing_line: None,
             job: answered.job.clone(),
             partition: answered.partition.clone(),
         }
@@ -500,15 +522,19 @@ impl Flow {
             let same = sources.iter().filter(|traced| {
                 traced.process == *process && traced.reply == *reply && call.covers(&traced.call)
             });
-            let same: Vec<&Option<Source>> = same.map(|traced| &traced.source).collect();
+            let same: Vec<_> = same
+                .map(|traced| (&traced.source, traced.missing_line))
+                .collect();
             let count = |keys: &[_]| keys.iter().filter(|other| *other == key).count();
             // If all matching traced calls have one source, use it. Otherwise, pair the Nth call of the
             // flow with the Nth traced call, but only if both runs made the call equally often.
-            target.source = match &same[..] {
-                [first, rest @ ..] if rest.iter().all(|source| source == first) => (*first).clone(),
-                all if all.len() == count(&keys) => all[count(&keys[..index])].clone(),
-                _ => None,
+            let (source, missing_line) = match &same[..] {
+                [first, rest @ ..] if rest.iter().all(|other| other.0 == first.0) => *first,
+                all if all.len() == count(&keys) => all[count(&keys[..index])],
+                _ => (&None, Some(MissingLine::Ambiguous)),
             };
+            target.source.clone_from(source);
+            target.missing_line = missing_line;
         }
     }
 

@@ -132,9 +132,6 @@ impl<'a> ProgressPrinter<'a> {
                 CONTROLS.clone_into(&mut self.status);
                 self.describe_controls(reuse)
             }
-            Progress::NoSourceLine(reason) => printable(&format!(
-                "a finding can lack its source line, because {reason}\n"
-            )),
             Progress::NoReuse { kind, reason } => {
                 let tests = kind.map_or_else(String::new, |kind| format!(" of `{kind}`"));
                 printable(&format!(
