@@ -1,7 +1,7 @@
 //! Finds the line of the application that makes each call.
 //!
-//! One more fault-free run records the stack of every call. A line is only ever shown to people, and
-//! a missing one is better than a wrong one, so every rule here gives up when it is in doubt.
+//! One more fault-free run records the stack of every call. A missing line is better than a wrong
+//! one, so every rule here gives up when it is in doubt.
 
 mod files;
 mod native;

@@ -201,7 +201,7 @@ fn fix_of_owner(finding: &ReportedFinding<'_>) -> Option<String> {
 
 fn describe_warnings(warnings: &[Warning], owner: &Owner) -> Option<String> {
     let describe = |warning: &Warning| match (warning, owner) {
-        (Warning::Unavoidable, Owner::Library { name, behavior, .. }) => {
+        (Warning::Unavoidable | Warning::LibraryKey, Owner::Library { name, behavior, .. }) => {
             format!("{name} {behavior}, and {warning}")
         }
         _ => warning.to_string(),

@@ -6,6 +6,7 @@ use rehearsal_core::normalized::Signature;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
+use super::library_keys;
 use super::rank::Rank;
 use super::warning::{self, Warning};
 use crate::cause::{Diagnosis, Owner, breaks_guarantee};
@@ -80,6 +81,7 @@ pub(super) fn members<'a>(
         .collect();
     for member in &mut members {
         let is_repeated_mail = member.is_repeated_mail();
+        let is_library_key = member.blame_library_for_key(flows);
         let drops_failures = member.window.peers().any(breaks_guarantee);
         let warnings = member
             .window
@@ -91,6 +93,7 @@ pub(super) fn members<'a>(
                 let context = warning::Context {
                     is_lost_by_library,
                     is_repeated_mail,
+                    is_library_key,
                     is_refusal_harmful: drops_failures || has_earlier_effect(flow, &outcome.test),
                 };
                 warning::find(outcome, &member.window.key, context, flows)
@@ -101,6 +104,29 @@ pub(super) fn members<'a>(
 }
 
 impl Member<'_> {
+    /// Makes a library the owner if the damage is in keys that only it uses. Returns whether it is.
+    fn blame_library_for_key(&mut self, flows: &[Flow]) -> bool {
+        let keys = self.window.differences();
+        let owners: Option<Vec<_>> = keys
+            .map(|key| library_keys::owner(key, self.flow, flows))
+            .collect();
+        let library = owners.and_then(|owners| owners.first().copied());
+        // A job that the library has lost explains its missing records too.
+        let Some(library) = library.filter(|_| !self.is_known_window()) else {
+            return false;
+        };
+        self.diagnosis = Diagnosis {
+            cause: None,
+            owner: Owner::Library {
+                name: library.name.clone(),
+                behavior: "writes this key by itself".to_owned(),
+                fix: "if the key is bookkeeping, add it to `explore.ignore`".to_owned(),
+                is_unavoidable: false,
+            },
+        };
+        true
+    }
+
     /// Returns whether both windows open together, so that the same call has made their damage possible.
     pub(super) fn opens_with(&self, later: &Member<'_>) -> bool {
         self.tests[0] == later.tests[0]

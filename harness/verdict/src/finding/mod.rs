@@ -10,6 +10,7 @@
 
 pub(crate) mod diagram;
 mod group;
+mod library_keys;
 mod member;
 pub(crate) mod place;
 mod rank;
@@ -167,13 +168,21 @@ fn to_finding(group: &Group<'_>, outcomes: &[Outcome]) -> Finding {
         .filter(|_| group.is_warning());
     // The jobs that write to one log have different bugs.
     let is_explained = group.log().is_none() || jobs.len() == 1;
+    let warnings = Vec::from_iter(warnings.collect::<BTreeSet<_>>());
+    let owner = group.owner();
+    let subjects = match &owner {
+        Owner::Library { name, .. } if warnings == [Warning::LibraryKey] => {
+            std::slice::from_ref(name)
+        }
+        _ => &jobs,
+    };
     Finding {
-        title: wording::title(lead.flow, &lead.window, &jobs),
-        warnings: Vec::from_iter(warnings.collect::<BTreeSet<_>>()),
+        title: wording::title(lead.flow, &lead.window, subjects),
+        warnings,
         jobs,
         damage: keys.into_iter().collect(),
         shape: group.explainer().diagnosis.shape().filter(|_| is_explained),
-        owner: group.owner(),
+        owner,
         tests: tests
             .iter()
             .map(|index| outcomes[*index].test.clone())

@@ -36,6 +36,8 @@ pub enum Warning {
     Order,
     /// A dead letter keeps the message, but its status does not show that.
     StaysPending,
+    /// Only a worker library uses the key, and its preset does not list it.
+    LibraryKey,
 }
 
 impl fmt::Display for Warning {
@@ -49,6 +51,7 @@ impl fmt::Display for Warning {
             Self::Refused => "the call was refused for good, and nothing is half done or blocked",
             Self::ClientKnows => "the client got an error, and nothing is half done",
             Self::StaysPending => "the dead letter keeps the message, but its status stays pending",
+            Self::LibraryKey => "no code of yours uses it",
             Self::Litter => "no record refers to the extra file",
             Self::StaleTime => "an earlier time remains, and no statement filters on it",
             Self::Order => {
@@ -60,11 +63,14 @@ impl fmt::Display for Warning {
 
 /// What the windows around a test have shown about it.
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub(super) struct Context {
     /// Whether a library has lost its job in a window that no setting closes.
     pub(super) is_lost_by_library: bool,
     /// Whether the damage in question is one repeat of a mail, in every test of its window.
     pub(super) is_repeated_mail: bool,
+    /// Whether the damage in question is in keys that only a worker library uses.
+    pub(super) is_library_key: bool,
     /// Whether a refusal does harm: the job has had an effect by then, or another test has shown that the process lets
     /// a message vanish which cannot succeed.
     pub(super) is_refusal_harmful: bool,
@@ -128,6 +134,7 @@ pub(super) fn find(
         return None;
     }
     let found = [
+        (context.is_library_key, Warning::LibraryKey),
         (context.is_repeated_mail, Warning::RepeatedMail),
         (
             is_refused(outcome) && !context.is_refusal_harmful,

@@ -65,7 +65,7 @@ pub struct FlowCall {
     /// Whether the call contains an ID of its message.
     #[serde(default, skip_serializing_if = "is_default")]
     pub names_message: bool,
-    /// Only people read this. It affects no verdict and no ID.
+    /// It affects no ID, and no test's result. It can show that a finding is a library's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
     /// Why `source` is not a line, if it was looked up.
