@@ -177,7 +177,7 @@ impl Checker {
                 part: Part::Controls,
                 setup,
                 run: &control,
-                inspect: |_, _| (),
+                inspect: |_, _, _| (),
             };
             if may_share && self.check(saved, &control, shared.run(&task, slot)).is_ok() {
                 continue;

@@ -5,6 +5,7 @@
 //! has been replayed, [`select`] chooses those that are worth exploring. This crate prints nothing.
 
 mod error;
+mod relocation;
 mod requests;
 mod selection;
 mod store;

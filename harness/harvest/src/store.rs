@@ -10,6 +10,7 @@ use rehearsal_core::redact::may_be_secret;
 use rehearsal_manifest::sample::{self, Request, SEPARATOR, Sample};
 
 use crate::error::HarvestError;
+use crate::relocation::relocate;
 
 /// The subdirectory for samples that add nothing now, but may after an edit of the manifest.
 const UNUSED: &str = "unused";
@@ -155,6 +156,27 @@ impl Store {
         let mut sample = Sample::read(&self.path_of(name))?;
         sample.request = Some(request);
         self.write(name, &sample).map(|()| true)
+    }
+
+    /// Copies the files of the sample `name` to where its replay has missed them, and returns that directory.
+    /// `sought` has the addresses that the processes have asked for, and whether a file is there.
+    ///
+    /// # Errors
+    /// If its file cannot be rewritten.
+    pub fn relocate_files(
+        &self,
+        name: &str,
+        sought: &BTreeMap<PathBuf, bool>,
+    ) -> Result<Option<PathBuf>, HarvestError> {
+        if sought.is_empty() {
+            return Ok(None);
+        }
+        let mut sample = Sample::read(&self.path_of(name))?;
+        let directory = relocate(&mut sample, sought);
+        if directory.is_some() {
+            self.write(name, &sample)?;
+        }
+        Ok(directory)
     }
 
     fn path_of(&self, name: &str) -> PathBuf {

@@ -265,16 +265,27 @@ fn replay_all(
         let mut requests = Vec::new();
         let (results, known) = replay_round(application, &manifest, &run, jobs, &names, console)?;
         registered.extend(known);
-        let mut has_fallback = false;
+        let mut has_changed_sample = false;
         for mut replay in results {
             requests.append(&mut replay.requests);
             replays.remove(&replay.name);
+            if round < MAX_ROUNDS
+                && let Some(directory) = store.relocate_files(&replay.name, &replay.sought_files)?
+            {
+                let directory = printable(&directory.display().to_string());
+                console.print(&format!(
+                    "trying {} again with its files in {directory}\n",
+                    replay.name
+                ));
+                has_changed_sample = true;
+                continue;
+            }
             if replay.has_no_job && store.withdraw(&replay.name)? {
                 continue;
             }
             if replay.effects.is_err() && round < MAX_ROUNDS && store.fall_back(&replay.name)? {
                 console.print(&format!("trying {} again with a new login\n", replay.name));
-                has_fallback = true;
+                has_changed_sample = true;
                 continue;
             }
             let submit = manifest.messages.submit_of(Some(&replay.name));
@@ -297,7 +308,7 @@ fn replay_all(
         }
         if has_new_stubs {
             recording.save().map_err(failed)?;
-        } else if !has_fallback {
+        } else if !has_changed_sample {
             break;
         }
     }

@@ -834,6 +834,11 @@ impl Rehearsal {
         self.dependencies.redirects.warnings()
     }
 
+    /// Returns the address of `path` and whether the processes see a file there, if a sample could put one there.
+    pub fn probe_file(&self, path: &std::path::Path) -> Option<(PathBuf, bool)> {
+        self.dependencies.files.probe(path)
+    }
+
     /// Returns the writes that were refused, or that have changed real files.
     pub fn file_access(&self) -> FileAccess {
         self.dependencies.files.access()

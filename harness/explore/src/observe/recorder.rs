@@ -191,7 +191,7 @@ impl Recorder {
             part: Part::FurtherControls,
             setup: Setup::of(run),
             run,
-            inspect: |_, _| (),
+            inspect: |_, _, _| (),
         };
         // Waiting for another run takes less time than a start.
         let shared = self.shared[usize::from(run.variant.is_second)].lock();

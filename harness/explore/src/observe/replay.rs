@@ -1,6 +1,7 @@
 //! Runs each sample once without faults, so that `rehearse harvest` can tell which are worth exploring.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rehearsal_core::normalized::{NormalizedCall, Signature};
@@ -8,8 +9,10 @@ use rehearsal_core::redact::redactor;
 use rehearsal_core::state::is_file_address;
 use rehearsal_core::url::match_path;
 use rehearsal_engine::rehearsal::{Environment, RecordedCall, RehearsalError};
+use rehearsal_inputs::{FileNotes, FileUse};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::http::HttpConfig;
+use rehearsal_manifest::sample::Sample;
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 use rehearsal_verdict::behavior::baseline::{check_job, effects_of, libraries};
 use rehearsal_verdict::model::flow::{CallKind, Flow};
@@ -47,6 +50,10 @@ pub struct Replay {
     /// Its requests that no route of a stub answers.
     #[serde(skip)]
     pub requests: Vec<RecordedCall>,
+    /// The addresses at which a process has looked for a file with the name of one of the sample's, and whether
+    /// one is there.
+    #[serde(skip)]
+    pub sought_files: BTreeMap<PathBuf, bool>,
     /// Whether it has used an address or a route that the manifest may lack.
     pub may_need_stub: bool,
     /// Whether another replay would give the same result, as long as nothing changes.
@@ -194,7 +201,13 @@ fn replay_one(
         part: Part::Controls,
         setup,
         run: &run,
-        inspect: |deployment, _| deployment.rehearsal().recording().0,
+        inspect: |deployment, _, log| {
+            let rehearsal = deployment.rehearsal();
+            let paths = log.notes().unwrap_or_default().into_keys();
+            let probes =
+                paths.filter_map(|path| Some((path.clone(), rehearsal.probe_file(&path)?)));
+            (rehearsal.recording().0, probes.collect())
+        },
     };
     let describe = |made| describe(context, &load, controls, made);
     // The memory of a process may keep a sample from working, but cannot make it work.
@@ -207,14 +220,16 @@ fn describe(
     context: &Context,
     load: &Load,
     controls: &FirstControls,
-    made: Made<Vec<RecordedCall>>,
+    made: Made<(Vec<RecordedCall>, Probes)>,
 ) -> Replay {
     let manifest = context.manifest();
     if let Some(logs) = &context.file_logs {
         // Two samples often run the same functions, so the earlier notes count too.
         logs.of(load).extend(made.log.notes());
     }
-    let mut requests = made.inspected.unwrap_or_default();
+    let (mut requests, probes) = made.inspected.unwrap_or_default();
+    let notes = made.new_notes.unwrap_or_default();
+    let sought_files = find_sought_files(manifest, load, &notes, &probes).unwrap_or_default();
     let rehearsed = made.run.map_err(ExploreError::into_recorded);
     let rehearsed = rehearsed.and_then(|run| {
         let runs = [run];
@@ -255,7 +270,33 @@ fn describe(
         may_need_stub,
         effects,
         requests,
+        sought_files,
     }
+}
+
+/// For each path that a process has used: its address, and whether a file is there after the run.
+type Probes = BTreeMap<PathBuf, (PathBuf, bool)>;
+
+/// See [`Replay::sought_files`].
+fn find_sought_files(
+    manifest: &Manifest,
+    load: &Load,
+    notes: &FileNotes,
+    probes: &Probes,
+) -> Option<BTreeMap<PathBuf, bool>> {
+    let submit = manifest.messages.submit_of(load.kind.as_deref());
+    let files = Sample::read(&submit.sample()?.path).ok()?.files;
+    let names: BTreeSet<_> = files.keys().map(|address| address.file_name()).collect();
+    let sought = notes
+        .iter()
+        .filter(|(path, _)| names.contains(&path.file_name()));
+    let probed = sought.filter_map(|(path, note)| {
+        let (address, exists) = probes.get(path)?;
+        // A process has made such a file itself.
+        let was_there = !matches!(note.usage, FileUse::Checked | FileUse::Read);
+        Some((address.clone(), *exists || was_there))
+    });
+    Some(probed.collect())
 }
 
 /// Returns whether a sample leads to a job. Work after the reply is one too, as in a thread or a goroutine.

@@ -25,8 +25,9 @@ pub(crate) struct Task<'a, T> {
     pub(crate) part: Part,
     pub(crate) setup: Setup,
     pub(crate) run: &'a Serial,
-    /// Reads more from the deployment before the run ends. It gets the run, unless that has stopped early.
-    pub(crate) inspect: fn(&Deployment, Option<&FaultFree>) -> T,
+    /// Reads more from the deployment before the run ends. It gets the run, unless that has stopped early, and
+    /// the files that the processes have used.
+    pub(crate) inspect: fn(&Deployment, Option<&FaultFree>, &FileLog) -> T,
 }
 
 /// The result of a [`Task`].
@@ -156,7 +157,7 @@ impl<T> Task<'_, T> {
         deployment.count_cpu_for(self.part);
         let result = self.submit(&deployment, &plan, sharing).await;
         let run = result.as_ref().ok().map(|result| &result.run);
-        *inspected = Some(((self.inspect)(&deployment, run), deployment.is_warm()));
+        *inspected = Some(((self.inspect)(&deployment, run, log), deployment.is_warm()));
         end_keeping(context.manifest(), deployment, result).await
     }
 

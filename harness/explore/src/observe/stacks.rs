@@ -35,7 +35,7 @@ pub(super) fn record(
             part: Part::SourceLines,
             setup,
             run,
-            inspect: trace,
+            inspect: |deployment, run, _| trace(deployment, run),
         };
         let on_shared = shared.as_ref().and_then(|shared| {
             let made = shared.run(&task, slot);

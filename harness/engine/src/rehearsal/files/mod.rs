@@ -280,6 +280,14 @@ impl Files {
         self.confinement.as_ref()?.locate_private(&path)
     }
 
+    /// Returns the address of `path` and whether a file is there, if a sample could put one there.
+    pub(super) fn probe(&self, path: &Path) -> Option<(PathBuf, bool)> {
+        let (store, name) = self.roots.find(path)?;
+        let address = Path::new(store).join(name);
+        let exists = self.locate(&address)?.exists();
+        Some((address, exists))
+    }
+
     /// Returns the content of each file that the system has written, by its address.
     pub(super) fn dump(&self) -> io::Result<BTreeMap<PathBuf, Content>> {
         let mut files = BTreeMap::new();
