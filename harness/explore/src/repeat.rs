@@ -55,7 +55,13 @@ fn request_for(suspects: &[TestCase], request: &Request, round: u32) -> Request 
     // Each sample costs control runs of its own.
     let samples = suspects
         .iter()
-        .map(|test| test.kind.clone().filter(|kind| is_sample(kind)));
+        .flat_map(|test| {
+            [
+                test.kind.as_ref(),
+                test.against.as_ref().or(test.kind.as_ref()),
+            ]
+        })
+        .map(|kind| kind.cloned().filter(|kind| is_sample(kind)));
     let samples: Option<BTreeSet<String>> = samples.collect();
     Request {
         only: suspects.iter().map(TestCase::key).collect(),

@@ -254,6 +254,8 @@ impl Recorder<'_> {
             body: Content(body.to_vec()),
             login: Vec::new(),
         });
+        // All these requests share one history, so an ID means the same record in each. Those of tests do not.
+        sample.resource = sample.request.as_ref().and_then(Request::resource);
         // Watch the request's work until one period of `QUIET` passes without a write.
         let mut has_enqueued = false;
         let mut has_written = false;

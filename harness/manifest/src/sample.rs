@@ -33,6 +33,9 @@ pub struct Sample {
     /// Whose code has enqueued the message, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enqueued_by: Option<Producer>,
+    /// The record that the input is about, such as `/feeds/7`. Samples with the same one race with each other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource: Option<String>,
     /// The Unix time in seconds at which the rows were read.
     pub time: Option<i64>,
     pub message: Option<Message>,
@@ -88,6 +91,17 @@ impl Request {
     pub fn route(&self) -> String {
         let path = self.path.split('?').next().unwrap_or_default();
         rehearsal_core::normalized::path::without_ids(path, [])
+    }
+
+    /// Returns the path up to its first ID, such as `/feeds/7` for `/feeds/7/refresh`.
+    pub fn resource(&self) -> Option<String> {
+        let length = self
+            .route()
+            .split('/')
+            .position(|segment| segment == "{}")?
+            + 1;
+        let segments: Vec<&str> = self.path.split(['/', '?']).take(length).collect();
+        Some(segments.join("/"))
     }
 }
 
@@ -264,6 +278,24 @@ mod tests {
         let message = json!({ "queue": "a/b", "body": "" });
         let outside = json!({ "version": 1, "message": message, "directories": ["./../a"] });
         assert!(Sample::parse(&outside.to_string()).is_err());
+    }
+
+    #[test]
+    fn a_request_is_about_its_first_id() {
+        let resource = |path| {
+            let request = json!({ "process": "api", "method": "PUT", "path": path });
+            serde_json::from_value::<Request>(request)
+                .unwrap()
+                .resource()
+        };
+        for path in [
+            "/v1/feeds/7",
+            "/v1/feeds/7?force=1",
+            "/v1/feeds/7/entries/8",
+        ] {
+            assert_eq!(resource(path).unwrap(), "/v1/feeds/7");
+        }
+        assert_eq!(resource("/v1/feeds?after=7"), None);
     }
 
     #[test]

@@ -36,6 +36,9 @@ pub(super) fn fingerprint(sample: &Sample) -> String {
         tokens: HashMap::new(),
     };
     let mut text = format!("{:?}", sample.job);
+    if let Some(resource) = &sample.resource {
+        text += &masks.apply(resource);
+    }
     if let Some(message) = &sample.message {
         let _ = write!(text, "{}{}", message.queue, masks.apply(&message.body));
         for (key, fields) in &message.hashes {

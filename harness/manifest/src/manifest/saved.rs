@@ -54,11 +54,16 @@ impl SavedManifest {
         &self.presets
     }
 
-    /// Adds what a verdict needs of a sample: its job, and where it is submitted.
+    /// Adds what a verdict needs of a sample: its job, its resource, and where it is submitted.
     pub(super) fn add_sample(&mut self, path: &Path, head: &Sample) {
         let outline = Sample {
             version: head.version,
             job: head.job.clone(),
+            // An ID can be a secret.
+            resource: head
+                .resource
+                .as_ref()
+                .and_then(|resource| rehearsal_core::state::digest(resource.as_bytes()).ok()),
             message: head.message.as_ref().map(|message| sample::Message {
                 queue: message.queue.clone(),
                 body: String::new(),

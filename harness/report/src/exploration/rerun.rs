@@ -39,11 +39,8 @@ impl TestCommand {
             arguments.extend(["--fault".to_owned(), faults.join(",")]);
         }
         // This spares the control runs of all other samples.
-        if let Some(sample) = test
-            .kind
-            .as_ref()
-            .filter(|kind| rehearsal_manifest::sample::is_sample(kind))
-        {
+        let kinds = test.kind.iter().chain(&test.against);
+        for sample in kinds.filter(|kind| rehearsal_manifest::sample::is_sample(kind)) {
             arguments.extend(["--job".to_owned(), sample.clone()]);
         }
         arguments.extend(options.iter().cloned());

@@ -168,13 +168,18 @@ impl Baseline {
             };
             let slowest_of = |age: Option<usize>| {
                 let peers = self.workloads.values().filter(|workload| {
-                    can_share_rehearsal(workload.load.kind.as_ref(), load.kind.as_ref())
+                    // The filter must know the rows that the race starts with.
+                    let has_sample = load.is_sample() || workload.load.is_sample();
+                    (workload.load.kind == load.kind || !has_sample)
                         && age.is_none_or(|age| workload.age() == age)
                 });
                 let slowest = peers.max_by_key(|workload| workload.pace.longest_pause);
                 slowest.expect("there is a workload")
             };
-            let slowest = slowest_of(None);
+            let racing = self.workloads.values().filter(is_racing);
+            let slowest = racing.fold(slowest_of(None), |slowest, workload| {
+                std::cmp::max_by_key(workload, slowest, |one| one.pace.longest_pause)
+            });
             let runs = if let Some(runs) = self.known_race_runs(load) {
                 runs
             } else {
@@ -197,7 +202,13 @@ impl Baseline {
                 self.further.get(Control { id, runs })?
             };
             // A race runs again whenever one of its kinds does.
-            let ages = self.workloads.values().filter(is_racing).map(Workload::age);
+            let own = |workload: &&Workload| !load.is_sample() || workload.load.kind == load.kind;
+            let ages = self
+                .workloads
+                .values()
+                .filter(is_racing)
+                .filter(own)
+                .map(Workload::age);
             Ok(slowest_of(ages.min()).for_race(load, slowest.pace, runs)?)
         };
         race.get_or_derive(derive)
@@ -323,7 +334,7 @@ fn races(manifest: &Manifest) -> BTreeMap<Load, Derived<Workload>> {
     let pairs = kinds
         .iter()
         .flat_map(|kind| kinds.iter().map(move |other| (kind, other)))
-        .filter(|(kind, other)| can_share_rehearsal(kind.as_ref(), other.as_ref()));
+        .filter(|(kind, other)| can_share_rehearsal(manifest, kind.as_ref(), other.as_ref()));
     let races = pairs.map(|(kind, other)| {
         let load = Load {
             kind: kind.clone(),

@@ -167,10 +167,9 @@ fn races(planner: &Planner<'_>, work: &Work<'_>, gaps: &mut Vec<Gap>) -> Vec<Tes
         (traces.has_files && is_own || request.thorough) && is_work(flow, point)
     };
     let mut tests = Vec::new();
-    for other in flows
-        .iter()
-        .filter(|other| can_share_rehearsal(flow.kind.as_ref(), other.kind.as_ref()))
-    {
+    for other in flows.iter().filter(|other| {
+        can_share_rehearsal(planner.manifest(), flow.kind.as_ref(), other.kind.as_ref())
+    }) {
         let holds = points.clone().filter(|point| {
             is_in_doubt(point) || is_hold(flow, point, other) || is_queued_hold(flow, point, other)
         });

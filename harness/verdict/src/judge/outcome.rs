@@ -174,8 +174,10 @@ pub fn without_controls(test: &TestCase, error: &JudgeError) -> Outcome {
     if error.is_harness_error() {
         return outcome;
     }
-    // A system may have room for only a few messages, which says nothing against it.
-    if !test.load().is_race {
+    // A system may have room for only a few messages, which says nothing against it. Neither does a sample
+    // that needs other rows than those of its rival.
+    let load = test.load();
+    if !load.is_race || load.is_sample() && load.against.is_some() {
         let reason = format!(
             "a control run with {} messages did not pass: {error}",
             test.messages
@@ -191,5 +193,27 @@ pub fn without_controls(test: &TestCase, error: &JudgeError) -> Outcome {
         mark: Mark::Inconclusive,
         reasons: vec![MarkReason::new(ReasonId::NotReached, reason)],
         ..outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::test;
+
+    #[test]
+    fn a_sample_need_not_work_on_the_rows_of_another() {
+        let mark = |kind: &str, against: Option<&str>| {
+            let race = TestCase {
+                kind: Some(kind.to_owned()),
+                against: against.map(str::to_owned),
+                messages: 2,
+                ..test(FaultKind::Race, "insert a")
+            };
+            without_controls(&race, &JudgeError::Unstable(Vec::new())).mark
+        };
+        assert_eq!(mark("pay#1", Some("refund#1")), Mark::Unreached);
+        assert_eq!(mark("pay#1", None), Mark::Inconclusive);
+        assert_eq!(mark("pay", Some("refund")), Mark::Inconclusive);
     }
 }

@@ -34,10 +34,22 @@ pub fn job_of<'m>(manifest: &'m Manifest, kind: Option<&String>) -> Option<&'m S
         .as_ref()
 }
 
-/// Returns whether two kinds can run in one rehearsal. A sample needs its own rows.
-pub(crate) fn can_share_rehearsal(one: Option<&String>, other: Option<&String>) -> bool {
-    let has_sample = one.into_iter().chain(other).any(|kind| is_sample(kind));
-    one == other || !has_sample
+/// Returns whether a message of `other` can run in a rehearsal of `one`. A sample needs its own rows, or those of
+/// another sample about the same record.
+pub(crate) fn can_share_rehearsal(
+    manifest: &Manifest,
+    one: Option<&String>,
+    other: Option<&String>,
+) -> bool {
+    let sample = |kind: Option<&String>| manifest.messages.submit_of(Some(kind?)).sample();
+    match (sample(one), sample(other)) {
+        (None, None) => true,
+        (Some(first), Some(second)) => {
+            one == other
+                || first.head.resource.is_some() && first.head.resource == second.head.resource
+        }
+        _ => false,
+    }
 }
 
 /// Removes the flows of the kinds that differ from an earlier kind only in their content, and cause
