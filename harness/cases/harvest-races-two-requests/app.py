@@ -19,6 +19,7 @@ class Api(http.server.BaseHTTPRequestHandler):
         _, _, feed, action = self.path.split("/")
         if action == "refresh":
             [(title,)] = sql("select title from feeds where id = %s", feed)
+            sql("select count(*) from feeds where title = %s", title)
             sql("update feeds set title = %s, is_fresh = true where id = %s", title, feed)
         else:
             sql("update feeds set title = 'mine' where id = %s", feed)

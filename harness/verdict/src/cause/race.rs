@@ -122,7 +122,7 @@ impl<'a, 'o> Race<'a, 'o> {
     }
 
     /// Returns the call that replaces the damaged value after the hold. An `insert` replaces nothing.
-    pub(super) fn overwrite(&self, damage: &Difference) -> Option<&'a FlowCall> {
+    pub(crate) fn overwrite(&self, damage: &Difference) -> Option<&'a FlowCall> {
         let table = table_of(damage).unwrap_or_default();
         let replaces = |statement: &StatementFacts| {
             statement.updated.contains_key(&table) || statement.verb != Verb::Insert

@@ -276,6 +276,13 @@ impl<'a> Group<'a> {
                     .diagnosis
                     .cause
                     .is_some_and(|cause| cause.blamed.is_some_and(|call| call.source.is_some())));
+        // The blamed read is the last one before the hold, so it varies if a job reads its row several times.
+        let has_same_overwrite = one.job == two.job
+            && shares_state
+            && one
+                .overwrite()
+                .zip(two.overwrite())
+                .is_some_and(|(one, two)| is_same_code(one, two));
         // A hold that conflicts with nothing has only lined up the actors of another race.
         let is_side_effect = |member: &Member<'_>| {
             let race = race::Race::new(member.flow, member.window.example());
@@ -287,7 +294,7 @@ impl<'a> Group<'a> {
             && [(one, two), (two, one)]
                 .iter()
                 .any(|(race, hold)| race.diagnosis.cause.is_some() && is_side_effect(hold));
-        is_other_side || is_same_place || has_same_cause || is_lined_up
+        is_other_side || is_same_place || has_same_cause || has_same_overwrite || is_lined_up
     }
 
     fn held_calls(&self) -> impl Iterator<Item = &FlowCall> {

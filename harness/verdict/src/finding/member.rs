@@ -9,7 +9,7 @@ use rehearsal_manifest::presets::Shape;
 use super::library_keys;
 use super::rank::Rank;
 use super::warning::{self, Warning};
-use crate::cause::{Diagnosis, Owner, breaks_guarantee};
+use crate::cause::{Diagnosis, Owner, breaks_guarantee, race};
 use crate::compare::Difference;
 use crate::judge::damage::{Damaged, Window, windows};
 use crate::model::conflict::actor;
@@ -180,6 +180,13 @@ impl Member<'_> {
                     && one.source == two.source
                     && is_same_code(one, two)
             })
+    }
+
+    /// Returns the call that writes an outdated value back, if the cause is a lost update.
+    pub(super) fn overwrite(&self) -> Option<&FlowCall> {
+        let race = race::Race::new(self.flow, self.window.example())?;
+        let overwrite = race.overwrite(self.window.difference()?);
+        overwrite.filter(|_| self.diagnosis.shape() == Some(Shape::LostUpdate))
     }
 
     fn suspect(&self) -> Option<&FlowCall> {

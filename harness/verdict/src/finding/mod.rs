@@ -213,7 +213,12 @@ fn explain(group: &Group<'_>, with_cause: bool) -> Explanation {
     });
     Explanation {
         when: wording::when(flow, window),
-        place: Place::of(flow, window, cause.and_then(|cause| cause.blamed)),
+        place: Place::of(
+            flow,
+            window,
+            cause.and_then(|cause| cause.blamed),
+            group.explainer().overwrite(),
+        ),
         cause: advice.cause,
         conflicts: race.and_then(|race| race.describe()),
         retry: wording::retry(&chances.collect::<Vec<_>>()),

@@ -25,12 +25,20 @@ pub struct Place {
 }
 
 impl Place {
-    /// In a race, the place includes the `blamed` call, which can be far from the held one.
-    pub(crate) fn of(flow: &Flow, window: &Window<'_>, blamed: Option<&FlowCall>) -> Option<Self> {
+    /// In a race, the place includes the `blamed` call, which can be far from the held one. The `overwrite` of
+    /// a lost update says more than the held call.
+    pub(crate) fn of(
+        flow: &Flow,
+        window: &Window<'_>,
+        blamed: Option<&FlowCall>,
+        overwrite: Option<&FlowCall>,
+    ) -> Option<Self> {
         let test = &window.example().test;
         let source = |call: Option<&FlowCall>| call?.source.clone();
         let bounds = window.bounds(flow);
-        let target = flow.target(test);
+        let target = overwrite
+            .filter(|call| call.source.is_some())
+            .or(flow.target(test));
         let (place, calls) = if test.fault.kills() && bounds != [None, None] {
             (Self::between(bounds.map(source)), bounds)
         } else if test.fault == FaultKind::Race
