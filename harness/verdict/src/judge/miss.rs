@@ -50,6 +50,12 @@ impl Run<'_> {
                     "the messages were done in fewer of these calls than in the control runs",
                 ));
             }
+            // The write is known from a start without these rows, such as the insert of a first user.
+            [None, ..] if self.test.races_at_startup() && self.test.load().is_sample() => {
+                return Some(Miss::Optional(
+                    "with the rows of the sample, the start does not make this write",
+                ));
+            }
             [None, ..] => return Some(Miss::Chance(LESS_LOAD)),
             // Pairs are a sample of what one recovery has done, and another can take another path.
             [Some(_), None] => {
@@ -164,7 +170,7 @@ mod tests {
 
     use super::*;
     use crate::for_tests::{call, flow, manifest, test};
-    use crate::model::point::Site;
+    use crate::model::point::{Phase, Site};
 
     fn miss(flow: &Flow, is_hit: &[bool], injected: &Injected) -> Option<Miss> {
         let held = call("update a", 10);
@@ -192,6 +198,28 @@ mod tests {
             shortfall: Some(shortfall),
             ..Injected::default()
         }
+    }
+
+    #[test]
+    fn the_rows_of_a_sample_can_spare_a_start_its_write() {
+        let miss = |kind: &str| {
+            let mut test = test(FaultKind::Race, "insert into users");
+            test.kind = Some(kind.to_owned());
+            if let Site::Call(point) = &mut test.site {
+                point.phase = Phase::Startup;
+            }
+            let run = Run {
+                manifest: &manifest(""),
+                flow: &flow("update a"),
+                test: &test,
+                hits: &[None],
+                injected: &Injected::default(),
+                calls: &[],
+            };
+            run.miss()
+        };
+        assert!(matches!(miss("pay#1"), Some(Miss::Optional(_))));
+        assert!(matches!(miss("pay"), Some(Miss::Chance(_))));
     }
 
     #[test]
