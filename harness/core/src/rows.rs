@@ -73,7 +73,7 @@ pub fn match_tables<'a>(
             continue;
         }
         let target = target
-            .ok_or_else(|| LoadError::Stale(format!("`prepare` creates no table `{name}`")))?;
+            .ok_or_else(|| LoadError::Stale(format!("`prepare` creates no table `{name}` (if a process migrates at its start, migrate in `prepare` too)")))?;
         if let Some(column) = table
             .columns
             .iter()
