@@ -15,3 +15,5 @@ processes:
     consumes: database
 messages:
   submit: { process: api, request: POST /orders, body: { reference: "${message.key}" } }
+# DBOS polls all the time, so a long search for late work is slow.
+limits: { horizon: 2m }
