@@ -63,8 +63,11 @@ pub(super) fn early_removal<'a>(
     Some(later.filter(|_| is_recorded).unwrap_or(removal))
 }
 
-/// A message is gone after its first crash or refusal, because it had left its queue by then.
-fn prove_by_vanishing<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
+/// Returns the call that had taken a message off its queue, if the message is gone after its first crash or refusal.
+pub(super) fn removal_before_vanishing<'a>(
+    flow: &'a Flow,
+    window: &Window<'_>,
+) -> Option<&'a FlowCall> {
     let example = window.example();
     let earlier = flow.up_to(example.test.site.crash_point()?)?;
     let is_removal = |call: &&FlowCall| matches!(call.kind, CallKind::Take | CallKind::Acknowledge);
@@ -73,15 +76,20 @@ fn prove_by_vanishing<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'
         .rev()
         .skip(1)
         .find(|call| is_removal(call) || call.kind.is_delivery());
-    let removal = latest.filter(is_removal)?;
+    let has_vanished = example.hits == 1 && example.fate_of_target() == Some(Fate::Vanished);
+    latest.filter(|call| is_removal(call) && has_vanished)
+}
+
+fn prove_by_vanishing<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
+    let fault = window.example().test.fault;
+    // A table has no dead-letter queue, so a row that stayed in it would only be refused again.
+    let removal = removal_before_vanishing(flow, window)
+        .filter(|call| !flow.databases.contains(&call.call.dependency))?;
     // A library acknowledges a failed job whatever its settings.
     let is_refused = window.peers().any(super::failure_dropped::breaks_guarantee)
-        && example.test.fault.dooms_job()
+        && fault.dooms_job()
         && !flow.is_library_call(removal);
-    let is_proven = (example.test.fault == FaultKind::Poison || is_refused)
-        && example.hits == 1
-        && example.fate_of_target() == Some(Fate::Vanished);
-    is_proven.then_some(Blame(Some(removal)))
+    (fault == FaultKind::Poison || is_refused).then_some(Blame(Some(removal)))
 }
 
 fn explain(subject: &Subject<'_>) -> String {

@@ -28,12 +28,15 @@ pub(super) fn prove<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>
 }
 
 fn explain(subject: &Subject<'_>) -> String {
-    let call = subject.call();
+    let repeat = match subject.blamed {
+        Some(_) => format!("{} delivers the message again", subject.call()),
+        None => "the message is taken again".to_owned(),
+    };
     let end = match subject.window.example().fate_of_target() {
         Some(Fate::SetAside) => "more often than its limit allows",
         _ => "without a limit",
     };
-    format!("crash loop: {call} delivers the message again after each crash, {end}")
+    format!("crash loop: {repeat} after each crash, {end}")
 }
 
 fn fix(_: &Subject<'_>) -> String {

@@ -1,14 +1,20 @@
 //! A write marks the work as done before it is.
 
-use super::proof::{Cause, Proof};
+use rehearsal_manifest::presets::Shape;
+
+use super::acknowledged_too_early::removal_before_vanishing;
+use super::proof::{Blame, Cause, Proof};
 use super::subject::Subject;
 use super::suspects::Suspects;
 use super::symptoms::Symptoms;
-use crate::model::flow::{CallKind, FlowCall};
+use crate::judge::damage::Window;
+use crate::model::fault_kind::FaultKind;
+use crate::model::flow::{CallKind, Flow, FlowCall};
 
 pub(super) const CAUSE: Cause = Cause {
-    proofs: &[Proof::Window(prove)],
-    supersedes: &[],
+    proofs: &[Proof::Test(prove_by_poison), Proof::Window(prove)],
+    // A crash loses the rows that were marked together with the poison one for the same reason.
+    supersedes: &[Shape::SharedFate, Shape::FailureDropped],
     explain,
     fix,
 };
@@ -24,6 +30,13 @@ pub(super) fn prove<'a>(
         !suspects.is_split() && (skipped.closing.kind != CallKind::Enqueue || suspects.is_polling())
     });
     taken_row.or(skipped.map(|skipped| skipped.opening))
+}
+
+fn prove_by_poison<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>> {
+    let mark = removal_before_vanishing(flow, window)?;
+    let is_proven = window.example().test.fault == FaultKind::Poison
+        && flow.databases.contains(&mark.call.dependency);
+    is_proven.then_some(Blame(Some(mark)))
 }
 
 fn explain(subject: &Subject<'_>) -> String {
