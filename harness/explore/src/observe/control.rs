@@ -124,8 +124,7 @@ async fn observe(
     loads: &[Load],
     deployments: &mut Vec<Deployment>,
 ) -> Result<Controls, ControlError> {
-    wait_for_startup(deployments).await?;
-    context.start_cost.get_or_init(|| deployments[0].cpu_time());
+    wait_for_startup(context, deployments).await?;
     // Record what the two systems without work have done by the end of their startup.
     let mut startup = deployments[0].calls().answered.clone();
     let started_up = deployments[0].now();
@@ -452,8 +451,11 @@ impl Observer<'_> {
     }
 }
 
-/// Waits until the processes of all deployments have made their startup calls.
-async fn wait_for_startup(deployments: &[Deployment]) -> Result<(), RehearsalError> {
+/// Waits until the processes of all deployments have made their startup calls, and notes what a start costs.
+async fn wait_for_startup(
+    context: &Context,
+    deployments: &[Deployment],
+) -> Result<(), RehearsalError> {
     let manifest = deployments[0].manifest();
     let began = deployments[0].now();
     loop {
@@ -471,6 +473,7 @@ async fn wait_for_startup(deployments: &[Deployment]) -> Result<(), RehearsalErr
             )
         };
         if is_over || now - began >= manifest.limits.idle {
+            context.start_cost.get_or_init(|| deployments[0].cpu_time());
             return Ok(());
         }
         // This fails if a process is in a crash loop.

@@ -290,13 +290,13 @@ fn find_sought_files(
     let sought = notes
         .iter()
         .filter(|(path, _)| names.contains(&path.file_name()));
-    let probed = sought.filter_map(|(path, note)| {
+    let addresses = sought.filter_map(|(path, note)| {
         let (address, exists) = probes.get(path)?;
         // A process has made such a file itself.
         let was_there = !matches!(note.usage, FileUse::Checked | FileUse::Read);
         Some((address.clone(), *exists || was_there))
     });
-    Some(probed.collect())
+    Some(addresses.collect())
 }
 
 /// Returns whether a sample leads to a job. Work after the reply is one too, as in a thread or a goroutine.
