@@ -264,7 +264,7 @@ keys! {
     /// It declares the library's default queue, or the queues that you name under `queues`
     /// (docs/reference/presets.md).
     USES("uses") { shape: Text, default: Described("none"), example: "celery" }
-    /// With the preset `bull`, `bullmq` or `laravel` on Redis: the start of the library's keys.
+    /// With the preset `bull`, `bullmq`, `celery` or `laravel` on Redis: the start of the library's keys.
     PREFIX("prefix") { shape: Text, default: Described("the library's default"), example: "shop" }
     /// How long your system takes to run an interrupted or failed job again. Set this if you have
     /// changed the library's timers. Up to two minutes, it increases the default `limits`. If it
