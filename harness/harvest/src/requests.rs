@@ -2,6 +2,7 @@
 //!
 //! Requests that can write take turns, so that the state before each is known and its jobs are its own.
 
+use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -108,6 +109,7 @@ pub async fn record_requests(
             role,
             upstream,
             seen: 0,
+            times: HashMap::new(),
         };
         loop {
             let turn = tokio::select! {
@@ -229,6 +231,8 @@ struct Recorder<'a> {
     upstream: Upstream,
     /// The number of answered calls that have been looked at.
     seen: usize,
+    /// The time of the latest sample of each resource.
+    times: HashMap<String, i64>,
 }
 
 impl Recorder<'_> {
@@ -256,6 +260,12 @@ impl Recorder<'_> {
         });
         // All these requests share one history, so an ID means the same record in each. Those of tests do not.
         sample.resource = sample.request.as_ref().and_then(Request::resource);
+        // A race needs to know which of two samples is older, and a script makes several in one second.
+        if let Some((resource, time)) = sample.resource.clone().zip(sample.time) {
+            let latest = self.times.entry(resource).or_default();
+            *latest = time.max(*latest + 1);
+            sample.time = Some(*latest);
+        }
         // Watch the request's work until one period of `QUIET` passes without a write.
         let mut has_enqueued = false;
         let mut has_written = false;

@@ -63,6 +63,7 @@ pub struct Plan {
     file_log: Option<FileLog>,
     version: Version,
     defers_sample: bool,
+    sample_kind: Option<String>,
 }
 
 impl Plan {
@@ -302,13 +303,19 @@ impl Plan {
         self.recorded = true;
     }
 
+    /// Starts with the sample of `kind`, instead of that of the first message.
+    pub fn set_sample(&mut self, kind: Option<String>) {
+        self.sample_kind = kind;
+    }
+
     /// Returns the sample whose rows and files the rehearsal starts with.
     pub fn sample<'m>(
         &self,
         manifest: &'m Manifest,
     ) -> Option<&'m rehearsal_manifest::SubmitSample> {
         let (_, first) = self.messages.first()?;
-        manifest.messages.submit_of(Some(&first.kind)).sample()
+        let kind = self.sample_kind.as_ref().unwrap_or(&first.kind);
+        manifest.messages.submit_of(Some(kind)).sample()
     }
 
     /// Keeps the content of requests, queue messages and error replies. See

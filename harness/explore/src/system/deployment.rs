@@ -22,6 +22,7 @@ use rehearsal_manifest::{Manifest, Version};
 use rehearsal_verdict::compare::{REPLIES, State};
 use rehearsal_verdict::judge::classify::{is_refusal, is_retryable};
 use rehearsal_verdict::model::health::{StackTrace, workers};
+use rehearsal_verdict::model::kinds::starting_kind;
 use rehearsal_verdict::model::point::Load;
 use rehearsal_verdict::model::routine::Routine;
 use rehearsal_verdict::recording::control::Variant;
@@ -131,6 +132,9 @@ impl Context {
         let kind = kinds.keys().next().map_or("plain", String::as_str);
         for number in 1..=messages {
             plan.declare(&message(number), load.kind_of(number).unwrap_or(kind));
+        }
+        if load.is_race {
+            plan.set_sample(starting_kind(self.manifest(), load).cloned());
         }
         for role in self.on_demand.roles().iter() {
             let submit = |number| self.manifest().messages.submit_of(load.kind_of(number));

@@ -59,6 +59,7 @@ impl SavedManifest {
         let outline = Sample {
             version: head.version,
             job: head.job.clone(),
+            time: head.time.filter(|_| head.resource.is_some()),
             // An ID can be a secret.
             resource: head
                 .resource

@@ -19,7 +19,7 @@ use crate::model::error::JudgeError;
 use crate::model::flow::FlowCall;
 use crate::model::health::{Overrun, StackTrace};
 use crate::model::jobs::{JobCoverage, SkippedSample};
-use crate::model::kinds::{can_share_rehearsal, job_of, kinds};
+use crate::model::kinds::{can_share_rehearsal, job_of, kinds, starting_kind};
 use crate::model::point::Load;
 use crate::model::request::Request;
 use crate::model::trace::GeneratedNames;
@@ -166,11 +166,13 @@ impl Baseline {
                     .map(|number| load.kind_of(number))
                     .contains(&workload.load.kind.as_deref())
             };
+            let any = self.workloads.values().next();
+            let start = any.and_then(|any| starting_kind(any.manifest(), load));
             let slowest_of = |age: Option<usize>| {
                 let peers = self.workloads.values().filter(|workload| {
                     // The filter must know the rows that the race starts with.
                     let has_sample = load.is_sample() || workload.load.is_sample();
-                    (workload.load.kind == load.kind || !has_sample)
+                    (workload.load.kind.as_ref() == start || !has_sample)
                         && age.is_none_or(|age| workload.age() == age)
                 });
                 let slowest = peers.max_by_key(|workload| workload.pace.longest_pause);
@@ -202,7 +204,8 @@ impl Baseline {
                 self.further.get(Control { id, runs })?
             };
             // A race runs again whenever one of its kinds does.
-            let own = |workload: &&Workload| !load.is_sample() || workload.load.kind == load.kind;
+            let own =
+                |workload: &&Workload| !load.is_sample() || workload.load.kind.as_ref() == start;
             let ages = self
                 .workloads
                 .values()

@@ -222,6 +222,10 @@ impl Workload {
         self.filter.outline(state)
     }
 
+    pub(super) fn manifest(&self) -> &Manifest {
+        &self.inputs.manifest
+    }
+
     /// Returns the routine of the exploration in which this workload has run.
     pub(crate) fn routine(&self) -> &Routine {
         &self.inputs.routine

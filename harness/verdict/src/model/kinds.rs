@@ -1,5 +1,6 @@
 //! The kinds of message that an exploration submits. A kind is an entry of `messages.kinds`, or a sample.
 
+use crate::model::point::Load;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::sample::is_sample;
 
@@ -32,6 +33,20 @@ pub fn job_of<'m>(manifest: &'m Manifest, kind: Option<&String>) -> Option<&'m S
         .head
         .job
         .as_ref()
+}
+
+/// Returns the kind whose sample has the rows that `load` starts with. In a race, that is the older one. The rows of
+/// the other may show its effect already, and an edit that changes nothing cannot be lost.
+pub fn starting_kind<'l>(manifest: &Manifest, load: &'l Load) -> Option<&'l String> {
+    let time = |kind: &String| manifest.messages.submit_of(Some(kind)).sample()?.head.time;
+    let is_older = |rival: &&String| {
+        let own = load.kind.as_ref().and_then(time);
+        load.is_race && time(rival).zip(own).is_some_and(|(rival, own)| rival < own)
+    };
+    load.against
+        .as_ref()
+        .filter(is_older)
+        .or(load.kind.as_ref())
 }
 
 /// Returns whether a message of `other` can run in a rehearsal of `one`. A sample needs its own rows, or those of
