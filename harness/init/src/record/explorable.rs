@@ -9,7 +9,7 @@ use rehearsal_engine::rehearsal::{Rehearsal, RehearsalError};
 use rehearsal_manifest::protocol::ReceiveMode;
 
 /// Returns whether the checker has found nothing that stops `explore`.
-pub(super) fn is_tolerated(check: &CheckResult) -> bool {
+pub(super) fn is_tolerated(check: &CheckResult, has_messages: bool) -> bool {
     let has_error = check
         .errors
         .iter()
@@ -23,7 +23,8 @@ pub(super) fn is_tolerated(check: &CheckResult) -> bool {
         .violations
         .iter()
         .any(|violation| !check.is_ambiguous(violation) && !is_left_to_comparison(violation.rule));
-    !(has_error || is_unobserved || has_violation)
+    // A server that gets no request need not make a call.
+    !(has_error || is_unobserved && has_messages || has_violation)
 }
 
 fn is_left_to_comparison(rule: Rule) -> bool {

@@ -708,7 +708,8 @@ async fn record_run(
             )
         })?,
     );
-    let is_explorable = is_finished && explorable::is_tolerated(&check);
+    let has_messages = rehearsal.manifest().messages.can_be_submitted();
+    let is_explorable = is_finished && explorable::is_tolerated(&check, has_messages);
     let (calls, known_ids) = rehearsal.recording();
     Ok(ObservedRun {
         known_ids,
