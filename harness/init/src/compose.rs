@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use indexmap::{IndexMap, IndexSet};
 use rehearsal_core::env_file::{Variables, parse_env_file, referenced_variables, substitute};
@@ -14,17 +15,13 @@ use super::draft::Environment;
 /// Deeper chains of `include` or `extends` are treated as cycles.
 const MAX_DEPTH: usize = 16;
 const FIX_HELP: &str = "correct the Compose file; `docker compose config` checks it";
-/// Service keys that change how a process behaves, but that a manifest cannot express.
-const UNSUPPORTED_KEYS: &[&str] = &[
-    "working_dir",
-    "user",
-    "secrets",
-    "configs",
-    "extra_hosts",
-    "pre_start",
-    "post_start",
-    "pre_stop",
-];
+/// The keys of a service that `init` applies.
+const APPLIED_KEYS: &str = "build command container_name depends_on deploy entrypoint env_file environment expose \
+    extends healthcheck hostname image links networks ports profiles restart scale volumes";
+
+/// The keys that say nothing about what a process does: limits, labels, logging and the settings of Docker itself.
+const IRRELEVANT_KEYS: &str = "annotations attach cpu_shares cpus cpuset develop init labels logging mem_limit \
+    mem_reservation memswap_limit pids_limit platform pull_policy shm_size stdin_open tty ulimits";
 
 /// A Compose project, with its variables, `include` and `extends` resolved.
 #[derive(Debug, Default)]
@@ -75,7 +72,9 @@ pub(super) struct Service {
     /// The command of the health check.
     pub(super) health: Option<String>,
     pub(super) instances: Option<u64>,
-    pub(super) unsupported_keys: IndexSet<&'static str>,
+    pub(super) stop_within: Option<Duration>,
+    /// The keys that are not applied, although they can change what the process does. They may be misspelled.
+    pub(super) unsupported_keys: IndexSet<String>,
 }
 
 /// The `build` section of a service.
@@ -450,8 +449,21 @@ fn apply_other_keys(service: &mut Service, keys: &Value, directory: &Path) {
     let replicas = keys.pointer("/deploy/replicas").or(keys.get("scale"));
     let replicas = replicas.and_then(|count| scalar(count).parse().ok());
     service.instances = replicas.or(service.instances);
-    let unsupported = UNSUPPORTED_KEYS.iter().filter(|key| !keys[**key].is_null());
-    service.unsupported_keys.extend(unsupported);
+    let grace_period = keys["stop_grace_period"].as_str();
+    let grace_period = grace_period.and_then(|text| rehearsal_core::duration::parse(text).ok());
+    service.stop_within = grace_period.or(service.stop_within);
+    let is_handled = |key: &str| {
+        let mut known = APPLIED_KEYS.split(' ').chain(IRRELEVANT_KEYS.split(' '));
+        known.any(|known| known == key)
+            || key.starts_with("x-")
+            || key == "stop_grace_period" && grace_period.is_some()
+            || key == "stop_signal" && keys[key] == "SIGTERM"
+    };
+    let others = keys.as_object().into_iter().flatten();
+    let others = others.filter(|(key, value)| !value.is_null() && !is_handled(key));
+    service
+        .unsupported_keys
+        .extend(others.map(|(key, _)| key.clone()));
 }
 
 fn directory_of(file: &Path) -> &Path {

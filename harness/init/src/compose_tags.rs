@@ -56,7 +56,16 @@ impl<'de> Visitor<'de> for Tags {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<Self, A::Error> {
         while let Some((key, Tagged(Self(inner), tag))) = members.next_entry::<String, _>()? {
-            let own = tag.filter(|tag| tag == "!reset" || tag == "!override");
+            // YAML's own tags, such as `!!str`, have another prefix.
+            let own = tag.filter(|tag| tag.starts_with('!') && !tag.starts_with("!!"));
+            if let Some(tag) = own
+                .as_ref()
+                .filter(|tag| *tag != "!reset" && *tag != "!override")
+            {
+                return Err(A::Error::custom(format!(
+                    "unknown tag `{tag}` on `{key}`; Compose has `!reset` and `!override`"
+                )));
+            }
             let own = own.map(|tag| Replacement {
                 path: Vec::new(),
                 is_reset: tag == "!reset",

@@ -114,6 +114,7 @@ pub(super) struct Process {
     pub(super) environment: Environment,
     pub(super) image: Option<String>,
     pub(super) instances: Option<u64>,
+    pub(super) stop_within: Option<std::time::Duration>,
     pub(super) listens: Option<Listens>,
     /// The URL path of the health check.
     pub(super) health: Option<String>,
@@ -467,6 +468,11 @@ impl Process {
                 self.image.as_ref().map(|image| mapping("image", image)),
             ),
             ("instances", self.instances.map(|count| count.to_string())),
+            (
+                "stop_within",
+                self.stop_within
+                    .map(|time| format!("{}s", time.as_secs_f64())),
+            ),
             ("listens", listens),
             ("consumes", consumes),
             ("ready", health.map(|path| mapping("http", path))),

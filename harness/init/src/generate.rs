@@ -93,9 +93,16 @@ pub fn generate(
             )
         })?);
     }
+    let mut options = options.clone();
     for file in files.extract_if(.., |file| procfile::is_procfile(file)) {
         procfile::read(&file, &mut draft)?;
+        // Foreman and the other runners of a Procfile read this file.
+        let dotenv = file.with_file_name(".env");
+        if options.env_file.is_empty() && dotenv.is_file() {
+            options.env_file.push(dotenv);
+        }
     }
+    let options = &options;
     let mut env_files = Vec::new();
     let mut substituted = BTreeSet::new();
     if files.is_empty() {

@@ -335,6 +335,7 @@ impl Converter<'_> {
             image: in_containers.then_some(image),
             listens: port.map(Listens::Fixed),
             instances: service.instances.filter(|count| *count != 1),
+            stop_within: service.stop_within.filter(|_| role == Role::Process),
             health: health
                 .map(|(_, path)| path)
                 .filter(|_| role == Role::Process),

@@ -476,6 +476,43 @@ fn tags_remove_and_replace_earlier_values() {
 }
 
 #[test]
+fn a_compose_key_is_applied_or_gets_a_comment() {
+    let compose = "services:
+  worker:
+    image: shop
+    command: python3 worker.py
+    stop_grace_period: 45s
+    stop_signal: SIGQUIT
+    enviroment: { REGION: north }
+    labels: [team]
+    x-owner: billing
+";
+    let arguments = ["--no-record", "--driver", "processes"];
+    let manifest = init(&[("compose.yaml", compose)], &arguments).manifest;
+    let expected = ["stop_within: 45s", "`stop_signal`", "`enviroment`"];
+    assert_contains(&manifest, &expected);
+    assert_eq!(manifest.matches("ignored `").count(), 2, "{manifest}");
+}
+
+#[test]
+fn a_misspelled_compose_tag_is_an_error() {
+    let compose = "services: { worker: { image: shop, environment: !overide { A: b } } }";
+    let outcome = init(&[("compose.yaml", compose)], &["--no-record"]);
+    assert_eq!(outcome.code, Some(2), "{}", outcome.printed);
+    assert_contains(&outcome.printed, &["`!overide`"]);
+}
+
+#[test]
+fn a_procfile_gets_the_variables_beside_it() {
+    let files = [
+        ("Procfile", "worker: python3 worker.py"),
+        (".env", "REGION=north"),
+    ];
+    let manifest = init(&files, &["--no-record"]).manifest;
+    assert_contains(&manifest, &["${env.REGION@.env}"]);
+}
+
+#[test]
 fn an_inline_dockerfile_a_link_and_a_hook_are_not_dropped() {
     let compose = r#"services:
   db: { image: postgres }
