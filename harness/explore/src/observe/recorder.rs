@@ -33,7 +33,7 @@ use crate::saved::Earlier;
 use crate::source::{self, Files, TracedCall};
 use crate::system::budget::ControlBudget;
 use crate::system::deployment::Context;
-use crate::system::file_logs::FileLogs;
+use crate::system::file_logs::{FileLogs, Subject};
 use crate::system::on_demand::OnDemand;
 use crate::system::refusals::Refusals;
 use crate::system::start_limit::StartLimit;
@@ -51,8 +51,8 @@ pub(crate) struct Recorder {
     /// The further controls that have begun. A test that needs one of them waits for it.
     begun: Mutex<BTreeMap<ControlId, Arc<OnceLock<()>>>>,
     /// The processes for the first runs of the further controls, and those for the second. A pair needs both, so
-    /// that a value which belongs to a process varies.
-    shared: [Mutex<SharedProcesses>; 2],
+    /// that a value which belongs to a process varies. Each comes with the subject that it has served.
+    shared: [Mutex<(Option<Subject>, SharedProcesses)>; 2],
     /// The calls for one message of each kind whose lookup has begun. They are `None` until it has succeeded.
     stacks: Mutex<BTreeMap<Kind, Option<Vec<TracedCall>>>>,
 }
@@ -195,7 +195,14 @@ impl Recorder {
         };
         // Waiting for another run takes less time than a start.
         let shared = self.shared[usize::from(run.variant.is_second)].lock();
-        let made = (shared.unwrap_or_else(PoisonError::into_inner)).run(&task, slot);
+        let (served, processes) = &mut *shared.unwrap_or_else(PoisonError::into_inner);
+        let subject = Some(Subject::of(&run.load));
+        // A process reports each function only once, so the saved result of a second subject would lack inputs.
+        if context.file_logs.is_some() && *served != subject {
+            processes.end();
+        }
+        *served = subject;
+        let made = processes.run(&task, slot);
         if let Some(logs) = &context.file_logs {
             logs.of(&run.load).extend(made.new_notes);
         }

@@ -142,7 +142,8 @@ impl<T> Task<'_, T> {
             plan.defer_sample();
             name += "-shared";
         }
-        let (title, load) = (format!("control run {name}"), &self.run.load);
+        let title = format!("control run {name}");
+        let load = &self.run.load;
         let resume = paused.map(|paused| context.resume(paused, &name, &title, &plan, load));
         let started = if let Some(Ok(deployment)) = OptionFuture::from(resume).await {
             Ok(deployment)
