@@ -1,14 +1,17 @@
 //! Makes the job of one message impossible.
 
 use async_trait::async_trait;
-use rehearsal_core::evidence::Moment;
+use rehearsal_core::evidence::{AnsweredCall, Moment};
 use rehearsal_core::ids::FaultId;
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_engine::fault::{Effect, Fault, Point, Times};
 use rehearsal_engine::rehearsal::{Plan, RehearsalError};
 use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::{Manifest, Submit};
+use rehearsal_verdict::FaultKind;
 use rehearsal_verdict::model::point::TestCase;
 use rehearsal_verdict::model::point::{BadField, CrashPoint, Site};
+use rehearsal_verdict::model::routine::Routine;
 use rehearsal_verdict::recording::test::Injected;
 use rehearsal_verdict::timing::finish::CRASH_LOOP;
 use rehearsal_verdict::timing::horizon::horizon;
@@ -196,15 +199,42 @@ pub(crate) fn narrow_error(
     Some(rehearsal.arm(narrow))
 }
 
-/// Returns whether the call at `point` succeeds at any time after `since`. `refusal` is the fault
-/// that still fails it for an earlier message.
+/// Returns the writes that a job makes to the dependency of `point` only after that point. `calls` are those for
+/// one message.
+fn later_calls<'c>(
+    calls: &'c [AnsweredCall],
+    point: &CrashPoint,
+    routine: &Routine,
+) -> Vec<&'c NormalizedCall> {
+    let own = calls.iter().filter(|answered| {
+        answered.call.incarnation.role == point.process
+            && answered.call.normalized.dependency == point.call.dependency
+    });
+    let own: Vec<&AnsweredCall> = own.collect();
+    let is_at_point = |answered: &&AnsweredCall| point.call.covers(&answered.call.normalized);
+    let (earlier, later) = own.split_at(own.iter().position(is_at_point).unwrap_or(own.len()));
+    let is_new = |call: &&NormalizedCall| earlier.iter().all(|one| *one.call.normalized != **call);
+    let work = later.iter().filter(|answered| routine.is_work(answered));
+    let work = work.map(|answered| &*answered.call.normalized);
+    work.filter(is_new).collect()
+}
+
+/// Returns whether a job gets as far as `point` at any time after `since`. `refusal` is the fault
+/// that still fails that call for an earlier message.
 pub(crate) async fn gets_through(
     phase: &FaultPhase<'_>,
+    fault: FaultKind,
     point: &CrashPoint,
     since: Moment,
     refusal: Option<FaultId>,
 ) -> bool {
     let deployment = phase.deployment;
+    // The first call on a new connection can differ from that on an old one (`outage-skips-ping`).
+    let later = if fault == FaultKind::Outage {
+        later_calls(&phase.workload.runs[0].calls, point, &deployment.routine())
+    } else {
+        Vec::new()
+    };
     let is_through = || {
         let refused = refusal.map_or_default(|fault| deployment.rehearsal().hits(fault));
         deployment
@@ -214,7 +244,9 @@ pub(crate) async fn gets_through(
             .map(|answered| &answered.call)
             .any(|call| {
                 call.began > since
-                    && point.call.covers(&call.normalized)
+                    && (point.call.covers(&call.normalized)
+                        || call.incarnation.role == point.process
+                            && later.contains(&&*call.normalized))
                     && refused.iter().all(|hit| hit.call != call.id)
             })
     };

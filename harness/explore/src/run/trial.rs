@@ -528,14 +528,16 @@ impl<'a> Trial<'a> {
                 refusal = inject::narrow_error(deployment, test, injected.faults[0]);
             }
             deployment.rehearsal().disarm(injected.faults[0]);
-            expected = (!next.is_empty()).then_some(point);
+            expected = (!next.is_empty()).then_some((test.fault, point));
         }
         let rejection = deployment
             .submit_after_restart(workload.load.messages)
             .await?;
         injected.rejection = injected.rejection.take().or(rejection);
         Ok(match expected.filter(|_| injected.rejection.is_none()) {
-            Some(point) => !inject::gets_through(injector, point, submitted, refusal).await,
+            Some((fault, point)) => {
+                !inject::gets_through(injector, fault, point, submitted, refusal).await
+            }
             None => false,
         })
     }
