@@ -393,7 +393,7 @@ fn align(runs: &[Vec<&str>]) -> Vec<Vec<String>> {
     };
     let is_aligned = |column: &Vec<String>| is_constant(column) || column.iter().all(is_word);
     if runs.iter().all(|run| run.len() == shortest) && leading.iter().all(is_aligned) {
-        return leading;
+        return join_tokens(&leading);
     }
     // Random text can contain punctuation, so only a common start and end can be relied on.
     let mut columns: Vec<_> = leading.into_iter().take_while(is_constant).collect();
@@ -406,6 +406,33 @@ fn align(runs: &[Vec<&str>]) -> Vec<Vec<String>> {
     }));
     columns.extend(trailing.into_iter().rev());
     columns
+}
+
+/// Joins the columns of a random token that has `-` or `_` in every run by chance, as URL-safe Base64 can. Its
+/// length is fixed, but those characters are at other places.
+fn join_tokens(columns: &[Vec<String>]) -> Vec<Vec<String>> {
+    let varies = |column: &Vec<String>| column.iter().any(|text| *text != column[0]);
+    let is_separator = |column: &Vec<String>| column.iter().all(|text| text == "-" || text == "_");
+    let has_one_length =
+        |column: &[String]| column.iter().all(|text| text.len() == column[0].len());
+    let mut joined = Vec::new();
+    let mut rest = columns;
+    while let Some((first, later)) = rest.split_first() {
+        let pairs = later.as_chunks().0.iter();
+        let more = pairs.take_while(|[separator, word]| {
+            varies(first) && is_separator(separator) && varies(word)
+        });
+        let (token, after) = rest.split_at(1 + 2 * more.count());
+        let text_of = |run: usize| token.iter().map(|column| column[run].as_str()).collect();
+        let whole: Vec<String> = (0..first.len()).map(text_of).collect();
+        if has_one_length(&whole) && !token.iter().all(|column| has_one_length(column)) {
+            joined.push(whole);
+        } else {
+            joined.extend_from_slice(token);
+        }
+        rest = after;
+    }
+    joined
 }
 
 /// Matches `text` against `parts`, and prefers the longest value for each variable. A text can have
@@ -575,6 +602,13 @@ pub fn parse_time(word: &str, now: f64) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_separator_that_moves_is_part_of_its_token() {
+        let columns = |texts: [&str; 2]| align(&texts.map(words)).len();
+        assert_eq!(columns(["a_Qx-7hKw2p.zip", "a_mB4tz-Lc9.zip"]), 5);
+        assert_eq!(columns(["a_Qx7h-Kw2p.zip", "a_mB4t-zLc9.zip"]), 7);
+    }
 
     #[test]
     fn the_milliseconds_of_a_log_belong_to_its_time() {
