@@ -14,7 +14,7 @@ export-never-enqueued:
 export-not-retried:
   worth: fix
   causes: [error-not-retried]
-  damage: [{ fault: [rejected], test: ['update user_tasks', 'select count'] }]
+  damage: [{ fault: [rejected], test: ['update user_tasks', 'select count'] }, { fault: [outage], test: ['worker before "begin'] }]
 mail-without-timeout:
   worth: fix
   causes: [no-timeout]
