@@ -1,5 +1,4 @@
 import psycopg
-
 from kit.workers import *
 
 SCHEMA = "create table parcels (order_id text primary key)"
