@@ -1,4 +1,5 @@
 import psycopg
+from kit import VARIANT
 from kit.workers import *
 
 SCHEMA = "create table parcels (order_id text primary key)"
@@ -14,7 +15,12 @@ def work():
                 db.execute("select 1")
             else:
                 db = database()
-            db.execute("insert into parcels values (%s) on conflict do nothing", [json.loads(message)["id"]])
+            order = json.loads(message)["id"]
+            if VARIANT == "reads":
+                [count] = db.execute("select count(*) from parcels").fetchone()
+                store.hset("labels", order, count)
+            else:
+                db.execute("insert into parcels values (%s) on conflict do nothing", [order])
         except (psycopg.Error, OSError):
             db = None
             store.rpush("dead", message)

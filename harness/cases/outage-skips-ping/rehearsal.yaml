@@ -10,7 +10,7 @@ prepare: [{ command: [python3, app.py, migrate], environment: { DATABASE_URL: "$
 processes:
   worker:
     command: [python3, app.py, work]
-    environment: { DATABASE_URL: "${database.url}", REDIS_URL: "${redis.url}" }
+    environment: { DATABASE_URL: "${database.url}", REDIS_URL: "${redis.url}", VARIANT: "${env.VARIANT}" }
     consumes: redis/orders
 messages:
   submit: { queue: redis/orders, body: { id: "${message.key}" } }

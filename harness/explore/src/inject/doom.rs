@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use rehearsal_core::evidence::{AnsweredCall, Moment};
+use rehearsal_core::footprint::Footprint;
 use rehearsal_core::ids::FaultId;
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_engine::fault::{Effect, Fault, Point, Times};
@@ -199,8 +200,8 @@ pub(crate) fn narrow_error(
     Some(rehearsal.arm(narrow))
 }
 
-/// Returns the writes that a job makes to the dependency of `point` only after that point. `calls` are those for
-/// one message.
+/// Returns the writes and queries that a job makes to the dependency of `point` only after that point. `calls` are
+/// those for one message.
 fn later_calls<'c>(
     calls: &'c [AnsweredCall],
     point: &CrashPoint,
@@ -214,7 +215,16 @@ fn later_calls<'c>(
     let is_at_point = |answered: &&AnsweredCall| point.call.covers(&answered.call.normalized);
     let (earlier, later) = own.split_at(own.iter().position(is_at_point).unwrap_or(own.len()));
     let is_new = |call: &&NormalizedCall| earlier.iter().all(|one| *one.call.normalized != **call);
-    let work = later.iter().filter(|answered| routine.is_work(answered));
+    // A process that only connects or polls has not resumed.
+    let is_query = |answered: &AnsweredCall| {
+        let footprint = answered.call.normalized.facts.footprint();
+        matches!(footprint, Footprint::Known { reads, .. } if !reads.is_empty())
+            && !routine.is_idle_call(&answered.call)
+            && !routine.is_startup_reply(answered)
+    };
+    let work = later
+        .iter()
+        .filter(|answered| routine.is_work(answered) || is_query(answered));
     let work = work.map(|answered| &*answered.call.normalized);
     work.filter(is_new).collect()
 }

@@ -475,7 +475,7 @@ impl Routine {
     }
 
     /// Returns whether a process gets this reply at every start.
-    pub(crate) fn is_startup_reply(&self, answered: &AnsweredCall) -> bool {
+    pub fn is_startup_reply(&self, answered: &AnsweredCall) -> bool {
         let routine = self.0.get(&answered.call.incarnation.role);
         let reply = (Arc::clone(&answered.call.normalized), answered.kind);
         routine.is_some_and(|routine| routine.startup_replies.contains(&reply))
