@@ -85,6 +85,9 @@ impl Behavior {
         }
         for flow in &mut flows {
             flow.is_periodic = behavior.period_of(flow.kind.as_ref()).is_some();
+            let mut workloads = behavior.baseline.workloads.iter();
+            flow.has_files =
+                workloads.any(|(load, own)| load.kind == flow.kind && own.writes_files());
         }
         behavior.flows = flows;
         behavior.check_periodic(&recording.first.registered_jobs)?;

@@ -166,6 +166,9 @@ pub struct Flow {
     /// Whether a schedule submits the message again and again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_periodic: bool,
+    /// Whether the work changes files, which no call shows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_files: bool,
 }
 
 /// One event of a test.
@@ -500,6 +503,7 @@ impl Flow {
             route: route_of(manifest.messages.submit_of(kind.as_deref())),
             outage: manifest.limits.outage,
             is_periodic: false,
+            has_files: false,
             kind,
             calls: name_jobs(defer_own_deliveries(
                 calls.into_iter().map(|(_, call)| call),

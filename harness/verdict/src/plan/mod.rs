@@ -9,6 +9,7 @@ pub(crate) mod narrowing;
 pub(crate) mod observed;
 pub(crate) mod pairs;
 pub mod selection;
+mod sites;
 pub(crate) mod uncompared;
 
 use std::collections::{BTreeMap, BTreeSet};

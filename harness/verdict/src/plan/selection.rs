@@ -5,9 +5,10 @@
 //! | A write, a request or an enqueue | Every fault |
 //! | A read | One error for each actor and query |
 //! | A worker library's own call | The same, but for only one kind of message |
-//! | A call of a job that runs alike for several samples | The same, but for only one sample |
+//! | A call of a job that has the same effects for several samples | The same, but for only one sample |
 //! | A call with which many routes begin | The same, but for only one route |
 //! | A call in a long loop | The same, but in only its first two rounds and its last |
+//! | A read of a job that changes files | A kill and a race too, but in a long run of reads only at its ends |
 //! | A write to ignored state that is not a marker | Every fault but a race |
 //! | A write that fills a cache | A kill, and one error after each effect |
 
@@ -28,6 +29,7 @@ use crate::model::request::Request;
 use crate::model::trace::Trace;
 use crate::plan::TestPlan;
 use crate::plan::ignored::Ignored;
+use crate::plan::sites::{Sites, is_amid_queries};
 
 /// A fault in the second round of a loop already leaves a part of the work done.
 const MAX_SAMPLED_ROUNDS: u32 = 2;
@@ -65,21 +67,24 @@ pub(super) fn shorten_loops(traces: &Traces, load: &Load, request: &Request) -> 
 pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
     let mut selection = Selection {
         each_site: request.each_site,
-        has_files: changes_files(plan),
         ..Selection::default()
     };
     let all = std::mem::take(&mut plan.tests);
     let ignored = Ignored::of(plan);
+    let mut sites = Sites::default();
     let mut is_kept: Vec<bool> = all
         .iter()
         .map(|test| {
+            let flow = plan.flow_of(test);
             test.fault.is_system_wide()
                 || !is_repeated_job(test, plan)
                     && !is_late_in_loop(test)
-                    && (!request.each_site || !is_amid_loop(test, plan.flow_of(test)))
+                    && !(request.each_site
+                        && (is_amid_loop(test, flow) || is_amid_queries(test, flow)))
                     && !is_race_on_ignored_state(test, plan, &ignored)
-                    && selection.admit(test, plan.flow_of(test))
+                    && selection.admit(test, flow)
                     && !is_in_middleware(test, &all, plan)
+                    && (!request.each_site || sites.claim(test, flow))
         })
         .collect();
     // A fault that was asked for must be tried on each process, even on one that only reads.
@@ -223,7 +228,6 @@ type Actor = (Option<String>, RoleName, usize);
 struct Selection {
     /// See [`Request::each_site`].
     each_site: bool,
-    has_files: bool,
     reads: BTreeSet<(FaultKind, Actor, DependencyName, Option<Signature>)>,
     /// Each actor with the number of its effects before a cache write that gets an error.
     cache_writes: BTreeSet<(Actor, usize)>,
@@ -243,7 +247,7 @@ impl Selection {
         let is_useful = match fault::of(test.fault).worth(&spot) {
             Worth::Needless => false,
             Worth::Needed => true,
-            Worth::NeededForFiles => self.has_files,
+            Worth::NeededForFiles => flow.has_files,
             Worth::NeededForEachKind => return true,
             Worth::OnceForReads => {
                 let dependency = point.call.dependency.clone();
