@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rehearsal_core::state::StoreKind;
 use serde_json::Value;
@@ -342,8 +341,8 @@ impl Expected {
             difference.content.is_identical =
                 is_copy && matching.items.iter().filter(|other| other == item).count() > 1;
             let lifetime = actual.lifetimes.get(&item.address());
-            difference.content.lifetime = lifetime
-                .map(|remaining| *remaining + Duration::from_secs_f64(period.skipped().max(0.0)));
+            difference.content.lifetime =
+                lifetime.map(|remaining| *remaining + period.skipped_since_message());
             differences.push(difference);
         }
         let describe = |template: &Template| {

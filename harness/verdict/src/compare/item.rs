@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use regex::Regex;
 use rehearsal_core::evidence::interned;
+use rehearsal_core::evidence::is_default;
 use rehearsal_core::redact::{Redactor, redactor};
 use rehearsal_core::state::{MAX_CACHE_LIFETIME, Record, Store, StoreKind, is_file_address};
 use serde::{Deserialize, Serialize, Serializer};
@@ -51,6 +52,9 @@ pub(super) struct Period {
     range: RangeInclusive<f64>,
     /// The skipped parts in which the system did no work.
     silences: Vec<Range<f64>>,
+    /// The length of the silences before the first message. On reused processes, it includes the earlier tests.
+    #[serde(default, skip_serializing_if = "is_default")]
+    skipped_earlier: f64,
 }
 
 impl Period {
@@ -68,6 +72,10 @@ impl Period {
         silences.any(|silence| {
             silence.start + AROUND_WORK < *times.start() && *times.end() < silence.end - AROUND_WORK
         })
+    }
+
+    pub(super) fn skipped_since_message(&self) -> Duration {
+        Duration::from_secs_f64((self.skipped() - self.skipped_earlier).max(0.0))
     }
 
     pub(super) fn skipped(&self) -> f64 {
@@ -207,11 +215,10 @@ impl State {
 
     /// Returns this state with the initial records of an `earlier` one from the same test.
     #[must_use]
-    pub fn continuing(self, earlier: &Self) -> Self {
-        Self {
-            initial: earlier.initial.clone(),
-            ..self
-        }
+    pub fn continuing(mut self, earlier: &Self) -> Self {
+        self.initial.clone_from(&earlier.initial);
+        self.period.skipped_earlier = earlier.period.skipped_earlier;
+        self
     }
 
     /// Flattens `stores`, which were read at `now` from a deployment that started at `started`.
@@ -229,6 +236,7 @@ impl State {
             period: Period {
                 range: seconds(started)..=seconds(now),
                 silences: Vec::new(),
+                skipped_earlier: 0.0,
             },
         };
         for store in stores {
@@ -287,6 +295,7 @@ impl State {
     #[must_use]
     pub fn since(mut self, initial: &Self) -> Self {
         self.initial.clone_from(&initial.items);
+        self.period.skipped_earlier = initial.period.skipped();
         self
     }
 
@@ -609,6 +618,7 @@ mod tests {
         let period = Period {
             range: 0.0..=4000.0,
             silences: vec![10.0..3600.0, 3610.0..4000.0],
+            skipped_earlier: 0.0,
         };
         let was_silent = |time: f64| period.was_silent(&(time..=time + 2.0));
         assert!(was_silent(1800.0));

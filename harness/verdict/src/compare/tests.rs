@@ -505,6 +505,33 @@ fn names_a_key_that_has_lost_its_expiry() {
 }
 
 #[test]
+fn the_lifetime_of_a_key_leaves_out_the_earlier_tests_on_its_processes() {
+    let ago = |minutes| test_time() - Duration::from_mins(minutes);
+    let keys = |records| {
+        let store = Store::new(StoreKind::Keys, "redis".to_owned(), records);
+        State::new(vec![store], ago(200), test_time())
+    };
+    let run = keys(Vec::new());
+    let filter = Filter::new(
+        &[],
+        FileBookkeeping::default(),
+        &[keys(Vec::new())],
+        &[],
+        &[&run],
+    );
+    let expected = Expected::new(&Arc::new(filter), &[&run, &run], None).unwrap();
+    let lock = Record {
+        expires_in: Some(Duration::from_mins(1)),
+        ..Record::new([("key", "lock".into()), ("value", "a".into())])
+    };
+    let silences = [ago(190)..ago(10), ago(5)..ago(0)];
+    let initial = keys(Vec::new()).with_silences(&silences[..1]);
+    let actual = keys(vec![lock]).with_silences(&silences).since(&initial);
+    let lifetime = expected.compare(&actual).notes[0].content.lifetime;
+    assert_eq!(lifetime, Some(Duration::from_mins(6)));
+}
+
+#[test]
 fn state_or_count_that_varies_is_not_masked() {
     for column in ["state", "sent_count", "code", "zustand"] {
         // Like the explorer, this adds runs until there is no doubt.
