@@ -52,10 +52,10 @@ impl Injector for Redelivered {
         &self,
         phase: &FaultPhase<'_>,
         triggered: &Triggered<'_>,
-        _injected: &mut Injected,
+        injected: &mut Injected,
     ) -> Completed {
         phase.deployment.release_deliveries();
-        let shortfall = overlap(phase, triggered.part, &triggered.hit).await;
+        let shortfall = overlap(phase, triggered.part, &triggered.hit, injected).await;
         phase.deployment.rehearsal().disarm(triggered.fault);
         shortfall
     }
@@ -81,10 +81,10 @@ impl Injector for Paused {
         &self,
         phase: &FaultPhase<'_>,
         triggered: &Triggered<'_>,
-        _injected: &mut Injected,
+        injected: &mut Injected,
     ) -> Completed {
         phase.deployment.release_deliveries();
-        let shortfall = overlap(phase, triggered.part, &triggered.hit).await;
+        let shortfall = overlap(phase, triggered.part, &triggered.hit, injected).await;
         phase.deployment.rehearsal().disarm(triggered.fault);
         shortfall
     }
@@ -127,6 +127,7 @@ async fn overlap(
     phase: &FaultPhase<'_>,
     test: &TestCase,
     hit: &Hit,
+    injected: &mut Injected,
 ) -> Result<Option<Shortfall>, RehearsalError> {
     let rehearsal = phase.deployment.rehearsal();
     let held = &hit.incarnation;
@@ -176,9 +177,9 @@ async fn overlap(
                 .deployment
                 .activity(|activity| activity.has_received_since(held, since))
         {
-            let is_finished = rehearsal.expire_deliveries(held, |_| true).await == 0;
+            injected.has_expired_twice = rehearsal.expire_deliveries(held, |_| true).await > 0;
             // One of its children has already run the second copy.
-            if is_finished && !is_paused {
+            if !injected.has_expired_twice && !is_paused {
                 return Ok(None);
             }
         }

@@ -33,6 +33,8 @@ pub(super) struct Start {
     pub(super) faults: Vec<FaultId>,
     /// See the same field of `Injected`.
     pub(super) state_at_error: Option<State>,
+    /// See the same field of `Injected`.
+    pub(super) has_expired_twice: bool,
     /// See the same field of [`Circumstances`].
     pub(super) followed_up: Option<Moment>,
 }
@@ -87,12 +89,16 @@ impl<'a> Watcher<'a, '_> {
             .iter()
             .map(|fault| rehearsal.hits(*fault))
             .collect();
+        let mut hit_counts: Vec<usize> = hits.iter().map(Vec::len).collect();
+        if let Some(first) = hit_counts.first_mut() {
+            *first += usize::from(start.has_expired_twice);
+        }
         let last_reply = deployment.calls().answered.last().map(|call| call.answered);
         Ok(Circumstances {
             until: last_reply.unwrap_or(start.submitted),
             followed_up: start.followed_up,
             hit: hits.first().and_then(|hits| hits.first()).cloned(),
-            hit_counts: hits.iter().map(Vec::len).collect(),
+            hit_counts,
             terminals: deployment.terminals(),
             dead_letters,
             dead_letter_count,

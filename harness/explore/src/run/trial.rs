@@ -424,6 +424,7 @@ impl<'a> Trial<'a> {
                 .state_at_error
                 .take()
                 .map(|state| state.since(&initial)),
+            has_expired_twice: injected.has_expired_twice,
             initial,
             followed_up: None,
         };

@@ -428,6 +428,17 @@ fn a_new_row_is_a_claim_only_as_the_first_write() {
 }
 
 #[test]
+fn each_lease_that_a_test_has_ended_allows_one_repeat() {
+    let calls = flow("receive, POST /a, ack");
+    let repeats = [(Duplicate, "partner/a"); 2];
+    for (hits, owner) in [(1, "(application)"), (2, "(trade-off)")] {
+        let outcome = failed(test(FaultKind::Redelivered, "POST /a"), &repeats);
+        let found = diagnose(&calls, Outcome { hits, ..outcome });
+        assert!(found.ends_with(owner), "{hits}: {found}");
+    }
+}
+
+#[test]
 fn a_missing_timeout_is_not_a_trade_off() {
     let mut outcome = failed(
         test(FaultKind::Hang, "POST /a"),

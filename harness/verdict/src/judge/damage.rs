@@ -92,7 +92,7 @@ pub(crate) struct Window<'a> {
     pub(crate) tests: Vec<&'a Outcome>,
     /// The outcomes of all tests of the exploration.
     pub(crate) all: &'a [Outcome],
-    /// The largest number of records, or of repeats of a change to a number, in one test.
+    /// The largest number of records, or of repeats of a change to a number, for one hit of a fault.
     pub(crate) amount: u32,
     /// The [positions](Flow::position) of the faults, if the first is in the flow.
     pub(crate) positions: Option<RangeInclusive<usize>>,
@@ -176,6 +176,10 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
             }
             // If the fault hits every attempt, the amount depends on how fast the system retries.
             if !outcome.test.is_persistent() {
+                // A worker that prefetches can make `redelivered` end its lease twice.
+                let hits = u32::try_from(outcome.hits.max(1)).unwrap_or(u32::MAX);
+                let is_redelivery = outcome.test.fault == FaultKind::Redelivered;
+                let amount = amount.div_ceil(if is_redelivery { hits } else { 1 });
                 window.amount = window.amount.max(amount);
             }
         }

@@ -190,6 +190,10 @@ pub struct Injected {
     /// The time from the start of an outage until a message was set aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outlasted: Option<Duration>,
+    /// Whether a held process took its own message again, so that its lease was ended a second time. That counts as
+    /// another hit of the fault.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_expired_twice: bool,
 }
 
 /// The evidence that a crash loop has no end.
