@@ -245,7 +245,6 @@ impl<K: Eq + Hash> Pace<K> {
 }
 
 /// The progress of one long wait.
-#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Course {
     stride: Stride,
     started: Instant,
@@ -254,7 +253,7 @@ pub struct Course {
     exact: Duration,
     is_idle: bool,
     /// See [`Self::rule_out_sweepers`].
-    has_no_sweeper: bool,
+    longest_sleep: Option<Duration>,
     awaits_ticks: bool,
     /// The cost of the steps so far, or `None` if the wait may take any number of them.
     cost: Option<u32>,
@@ -285,7 +284,7 @@ impl Course {
             end: now + length,
             exact,
             is_idle,
-            has_no_sweeper: false,
+            longest_sleep: None,
             awaits_ticks: false,
             cost: None,
             earlier_calls: None,
@@ -311,10 +310,10 @@ impl Course {
         self.is_idle = is_idle;
     }
 
-    /// Declares that no periodic task can act. The wait continues as a fast one from `now` on, and
-    /// leaps straight to its end if no work is pending.
-    pub fn rule_out_sweepers(&mut self, now: Instant) {
-        self.has_no_sweeper = true;
+    /// Declares that no periodic task counts its ticks, and that none is due more often than every `longest_sleep`.
+    /// The wait continues as a fast one from `now` on, and leaps that far if no work is pending.
+    pub fn rule_out_sweepers(&mut self, now: Instant, longest_sleep: Duration) {
+        self.longest_sleep = Some(longest_sleep);
         if self.stride == Stride::Careful {
             self.stride = Stride::Fast;
             self.stretch_start = now;
@@ -414,9 +413,10 @@ impl Course {
         let step = (now - self.stretch_start) / self.stretch_steps;
         let mut tail = LATER_STRETCH.length.min(step * LATER_STRETCH.steps);
         let mut longest = LEAP.max((self.end - self.started) / 3);
-        if self.has_no_sweeper && self.is_idle {
+        if let Some(sleep) = self.longest_sleep.filter(|_| self.is_idle) {
             tail = tail.min(LAST_STRETCH_WITHOUT_SWEEPER);
-            longest = Duration::MAX;
+            // The steps since the last leap belong to the same period.
+            longest = sleep.saturating_sub(stretch.length);
         }
         let length = (self.end - now).saturating_sub(tail).min(longest);
         (length > tail).then_some(length)
@@ -587,16 +587,19 @@ mod tests {
     }
 
     #[test]
-    fn without_a_sweeper_an_idle_system_leaps_to_the_end() {
-        let first_leap = |is_idle| {
+    fn without_a_sweeper_an_idle_system_leaps_to_its_next_job_or_the_end() {
+        let first_leap = |is_idle, longest_sleep| {
             let start = Instant::now();
             let mut course = Course::new(Stride::Careful, start, HORIZON, EXACT, is_idle);
-            course.rule_out_sweepers(start);
+            course.rule_out_sweepers(start, longest_sleep);
             course.next_step(&Pace::<()>::new(start), start + FIRST_STRETCH.length)
         };
         let rest = HORIZON.saturating_sub(FIRST_STRETCH.length + LAST_STRETCH_WITHOUT_SWEEPER);
-        assert_eq!(first_leap(true), Some(Step::Leap(rest)));
-        assert_eq!(first_leap(false), Some(Step::Leap(LEAP)));
+        assert_eq!(first_leap(true, Duration::MAX), Some(Step::Leap(rest)));
+        assert_eq!(first_leap(false, Duration::MAX), Some(Step::Leap(LEAP)));
+        let pause = Duration::from_mins(20);
+        let period = FIRST_STRETCH.length + pause;
+        assert_eq!(first_leap(true, period), Some(Step::Leap(pause)));
     }
 
     #[test]

@@ -381,8 +381,9 @@ impl LongWait<'_> {
     }
 
     /// See [`Course::rule_out_sweepers`].
-    pub fn rule_out_sweepers(&mut self) {
-        self.course.rule_out_sweepers(self.clock.now());
+    pub fn rule_out_sweepers(&mut self, longest_sleep: Duration) {
+        self.course
+            .rule_out_sweepers(self.clock.now(), longest_sleep);
     }
 
     pub fn has_leaped(&self) -> bool {

@@ -122,8 +122,8 @@ impl Recorder {
         context.housekeeping = Arc::new(sweepers::housekeeping(afterward, flow));
         let workloads = behavior.baseline.workloads.values();
         context.loops = Arc::new(Loops::new(workloads.map(|one| &one.runs[0].calls[..])));
-        context.has_no_sweeper =
-            context.stride == Stride::Fast && !is_suspected(&manifest, afterward, flow);
+        let may_leap = context.stride == Stride::Fast && !is_suspected(&manifest, afterward, flow);
+        context.longest_sleep = may_leap.then_some(std::time::Duration::MAX);
         context.has_recurring_job = recording.first.has_recurring_job;
         let mut routine = (*context.routine()).clone();
         routine.forget_slow_polls(MAX_AWAITED_UPKEEP, |call| {
@@ -276,7 +276,7 @@ pub(crate) fn new_context(
         timings: Timings::new(request.measures_cpu),
         housekeeping: Arc::default(),
         loops: Arc::default(),
-        has_no_sweeper: false,
+        longest_sleep: None,
         has_recurring_job: false,
         starts: StartLimit::new(std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)),
         start_cost: Arc::default(),

@@ -292,13 +292,13 @@ impl<'a> Watcher<'a, '_> {
             end: WaitEnd::Activity,
             before_leap: None,
         });
-        let has_no_sweeper =
-            self.context.has_no_sweeper && awaits_recovery && !self.judge.workload.has_late_work();
+        let may_leap = awaits_recovery && !self.judge.workload.has_late_work();
+        let longest_sleep = self.context.longest_sleep.filter(|_| may_leap);
         loop {
             let settled = &mut recovery.settled;
             // A job that a worker keeps in its memory can have timers of its own.
-            if has_no_sweeper && settled.is_idle() {
-                wait.rule_out_sweepers();
+            if let Some(longest_sleep) = longest_sleep.filter(|_| settled.is_idle()) {
+                wait.rule_out_sweepers(longest_sleep);
             }
             let end = to_wait_end(&wait.next().await);
             let was_idle = settled.is_idle();

@@ -94,7 +94,7 @@ pub(crate) struct Tester {
     interrupt: Interrupt,
     confirmations: Arc<Confirmations>,
     /// Set by the first confirmation that needs to know.
-    has_no_sweeper: Arc<OnceLock<bool>>,
+    longest_sleep: Arc<OnceLock<Option<Duration>>>,
     suspicions: Sender<Suspicion>,
     /// The kinds of message that have a failed test, until their source lines are looked up.
     failing_kinds: Arc<Mutex<BTreeSet<Option<String>>>>,
@@ -125,7 +125,7 @@ impl Tester {
             recorder: Arc::clone(recorder),
             interrupt: interrupt.clone(),
             confirmations: Arc::default(),
-            has_no_sweeper: Arc::default(),
+            longest_sleep: Arc::default(),
             suspicions,
             failing_kinds: Arc::default(),
         }
@@ -313,14 +313,14 @@ impl Tester {
                     differences: outcome.differences.clone(),
                 });
             }
-            let may_leap = could_leap && self.has_no_sweeper(slot);
+            let longest_sleep = could_leap.then(|| self.longest_sleep(slot)).flatten();
             let began = now();
-            let mut careful = self.rerun(test, may_leap, slot);
+            let mut careful = self.rerun(test, longest_sleep, slot);
             for _ in 1..MAX_CONFIRMATIONS {
                 if !may_be_rare(&outcome, shortcut, &careful) {
                     break;
                 }
-                careful = self.rerun(test, may_leap, slot);
+                careful = self.rerun(test, longest_sleep, slot);
             }
             context
                 .timings
@@ -375,33 +375,32 @@ impl Tester {
         }
     }
 
-    /// Returns whether the system has no periodic task that could repair a state. The first call
-    /// runs a control to find that out, and the others wait for it.
-    fn has_no_sweeper(&self, slot: &Slot) -> bool {
-        *self.has_no_sweeper.get_or_init(|| {
+    /// Returns how far the idle system may leap without missing a periodic task that could repair a state. The
+    /// first call runs a control to find that out, and the others wait for it.
+    fn longest_sleep(&self, slot: &Slot) -> Option<Duration> {
+        *self.longest_sleep.get_or_init(|| {
             let mut workloads = self.recorder.behavior.baseline.workloads.values();
             let workload = workloads.find(|workload| !workload.has_late_work());
-            workload.is_some_and(|workload| {
+            workload.and_then(|workload| {
                 let search = sweepers::rule_out(
                     &self.recorder.context,
                     workload,
                     &self.recorder.behavior.flows[0],
                 );
-                slot.block_on(search).unwrap_or(false)
+                slot.block_on(search).ok()?
             })
         })
     }
 
     /// Runs a test again, on fresh processes and in careful steps.
-    fn rerun(&self, test: &TestCase, may_leap: bool, slot: &Slot) -> Attempted {
+    fn rerun(&self, test: &TestCase, longest_sleep: Option<Duration>, slot: &Slot) -> Attempted {
         let context = Context {
-            has_no_sweeper: may_leap,
+            longest_sleep,
             ..self.recorder.context.careful()
         };
         let attempted = self.attempt(test, &context, None, None, slot);
-        if may_leap && attempted.shortcut == Shortcut::Decisive {
-            let may_leap = false;
-            return self.rerun(test, may_leap, slot);
+        if longest_sleep.is_some() && attempted.shortcut == Shortcut::Decisive {
+            return self.rerun(test, None, slot);
         }
         attempted
     }

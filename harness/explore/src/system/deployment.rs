@@ -80,8 +80,9 @@ pub(crate) struct Context {
     pub(crate) housekeeping: Arc<Housekeeping>,
     /// Empty until the first control runs are over.
     pub(crate) loops: Arc<Loops>,
-    /// Whether a wait may leap to its end once no work is pending. See [`rehearsal_verdict::behavior::sweepers`].
-    pub(crate) has_no_sweeper: bool,
+    /// How far a wait may leap once no work is pending, unless the system may have a
+    /// [sweeper](rehearsal_verdict::behavior::sweepers).
+    pub(crate) longest_sleep: Option<Duration>,
     /// Whether the next run of a job waits in a queue even without any message.
     pub(crate) has_recurring_job: bool,
     pub(crate) starts: StartLimit,
@@ -116,7 +117,7 @@ impl Context {
     pub(crate) fn careful(&self) -> Self {
         Self {
             stride: Stride::Careful,
-            has_no_sweeper: false,
+            longest_sleep: None,
             on_demand: OnDemand::default(),
             ..self.clone()
         }
@@ -514,7 +515,7 @@ impl Deployment {
         let Some(mut wait) = self.begin(WaitOptions { length, ..options }) else {
             return false;
         };
-        wait.rule_out_sweepers();
+        wait.rule_out_sweepers(Duration::MAX);
         loop {
             match wait.next().await {
                 Passed::Activity => {}

@@ -2,14 +2,16 @@
 //!
 //! A leap fires every timer that reads the clock, but not one that counts its own ticks. Such a
 //! sweeper runs whatever the fault was, so a control run can show that there is none. A wait may then
-//! leap to its end once no work is pending.
+//! leap to its end once no work is pending. A *recurring job* schedules its own next run in a queue, which reads the
+//! clock. With only those, a wait may leap from one run to the next.
 //!
 //! | Wait | Evidence |
 //! |---|---|
 //! | That of a test, which is confirmed anyway | The minutes after the work of the first controls |
 //! | That of a confirmation | One more control run, which gets to the horizon in careful steps |
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use rehearsal_core::evidence::{AnsweredCall, Moment};
 use rehearsal_core::normalized::{NormalizedCall, Signature};
@@ -18,13 +20,48 @@ use rehearsal_manifest::Manifest;
 use crate::model::flow::Flow;
 use crate::timing::horizon::LATE;
 
+/// A job that recurs more often than this before the horizon leaves little time to leap over.
+const MAX_RECURRING_RUNS: usize = 30;
+/// The calls of a job that holds its message for longer could hide those of a sweeper.
+const MAX_RECURRING_JOB_TIME: Duration = Duration::from_mins(1);
+
 /// Returns whether a wait that `began` without pending work has a call that a leap could miss.
 pub fn may_sweep(calls: &[AnsweredCall], began: Moment, flow: &Flow) -> bool {
-    // A fast wait steps through the first minutes too.
+    let mut deliveries = BTreeMap::new();
+    let mut runs = 0;
+    late_calls(calls, began, flow).any(|answered| {
+        let process = &answered.call.incarnation;
+        let delivered = deliveries.get(process).copied();
+        if answered.received > 0 {
+            runs += 1;
+            deliveries.insert(process, answered.answered);
+            return runs > MAX_RECURRING_RUNS;
+        }
+        if answered.settled > 0 {
+            deliveries.remove(process);
+        }
+        delivered.is_none_or(|at| answered.answered > at + MAX_RECURRING_JOB_TIME)
+    })
+}
+
+/// Returns the longest time between two runs of recurring jobs, which is at most the period of each. It is
+/// [`Duration::MAX`] if none has run since `began`, and `None` if it is too short for a leap.
+pub fn longest_sleep(calls: &[AnsweredCall], began: Moment, flow: &Flow) -> Option<Duration> {
+    let mut previous = began;
+    let pauses = late_calls(calls, began, flow)
+        .map(|late| late.answered - std::mem::replace(&mut previous, late.answered));
+    Some(pauses.max().unwrap_or(Duration::MAX)).filter(|longest| *longest > 2 * LATE)
+}
+
+/// A fast wait steps through the first minutes too, so their calls do not count.
+fn late_calls<'a>(
+    calls: &'a [AnsweredCall],
+    began: Moment,
+    flow: &'a Flow,
+) -> impl Iterator<Item = &'a AnsweredCall> {
     let is_housekeeping = housekeeping_among(calls, flow);
-    calls
-        .iter()
-        .any(|answered| answered.answered > began + LATE && !is_housekeeping(answered))
+    let calls = calls.iter();
+    calls.filter(move |answered| answered.answered > began + LATE && !is_housekeeping(answered))
 }
 
 /// Returns whether the manifest declares a periodic task, or the `idle` calls show one that is not a
@@ -90,6 +127,32 @@ mod tests {
         };
         assert!(are_ruled_out(LATE / 2));
         assert!(!are_ruled_out(LATE * 2));
+    }
+
+    #[test]
+    fn a_job_that_schedules_its_own_next_run_allows_leaps_up_to_it() {
+        let sleep = |names: &str, period: Duration| {
+            let began = call("take", 0).answered;
+            let runs = (1..=3).flat_map(|run| {
+                names.split(", ").map(move |name| AnsweredCall {
+                    answered: began + period * run,
+                    received: usize::from(name == "receive"),
+                    sent: usize::from(name == "send"),
+                    settled: usize::from(name == "ack"),
+                    ..call(name, 0)
+                })
+            });
+            let calls: Vec<_> = runs.collect();
+            let flow = flow("update orders");
+            longest_sleep(&calls, began, &flow).filter(|_| !may_sweep(&calls, began, &flow))
+        };
+        let period = 6 * LATE;
+        let job = "receive, send, update orders, ack";
+        assert_eq!(sleep(job, period), Some(period));
+        assert_eq!(sleep(job, LATE), None);
+        // The scheduler of the first and the task of the second may count ticks.
+        assert_eq!(sleep("send, receive, update orders, ack", period), None);
+        assert_eq!(sleep("receive, send, ack, update orders", period), None);
     }
 
     #[test]
