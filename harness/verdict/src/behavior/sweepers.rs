@@ -50,6 +50,7 @@ pub fn longest_sleep(calls: &[AnsweredCall], began: Moment, flow: &Flow) -> Opti
     let mut previous = began;
     let pauses = late_calls(calls, began, flow)
         .map(|late| late.answered - std::mem::replace(&mut previous, late.answered));
+    // A wait steps for a few minutes after each job, so a shorter pause leaves little to leap over.
     Some(pauses.max().unwrap_or(Duration::MAX)).filter(|longest| *longest > 2 * LATE)
 }
 

@@ -8,7 +8,7 @@
 //! | A call of a job that has the same effects for several samples | The same, but for only one sample |
 //! | A call with which many routes begin | The same, but for only one route |
 //! | A call in a long loop | The same, but in only its first two rounds and its last |
-//! | A read of a job that changes files | A kill and a race too, but in a long run of reads only at its ends |
+//! | A read of a job that changes files | A kill and a race too |
 //! | A write to ignored state that is not a marker | Every fault but a race |
 //! | A write that fills a cache | A kill, and one error after each effect |
 
@@ -29,7 +29,7 @@ use crate::model::request::Request;
 use crate::model::trace::Trace;
 use crate::plan::TestPlan;
 use crate::plan::ignored::Ignored;
-use crate::plan::sites::{Sites, is_amid_queries};
+use crate::plan::sites::Sites;
 
 /// A fault in the second round of a loop already leaves a part of the work done.
 const MAX_SAMPLED_ROUNDS: u32 = 2;
@@ -79,8 +79,7 @@ pub(crate) fn reduce(plan: &mut TestPlan, request: &Request) {
             test.fault.is_system_wide()
                 || !is_repeated_job(test, plan)
                     && !is_late_in_loop(test)
-                    && !(request.each_site
-                        && (is_amid_loop(test, flow) || is_amid_queries(test, flow)))
+                    && (!request.each_site || !is_amid_loop(test, flow))
                     && !is_race_on_ignored_state(test, plan, &ignored)
                     && selection.admit(test, flow)
                     && !is_in_middleware(test, &all, plan)

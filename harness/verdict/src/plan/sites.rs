@@ -10,21 +10,16 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::sample::is_sample;
 
 use crate::fault::spot::{Spot, has_effect, is_library};
-use crate::model::conflict::conflict;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{Flow, FlowCall};
 use crate::model::point::TestCase;
-
-/// A shorter run of reads is tested in full.
-const MIN_LONG_RUN: usize = 8;
-/// The reads at the start of a long run that are tested, as the first rounds of a loop are.
-const FIRST_READS: usize = 2;
 
 /// A fault at one call of a job. The job's effects on both sides of that call decide what can be lost or repeated.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct JobSite<'a> {
     fault: FaultKind,
     messages: u32,
+    awaits_acknowledgment: bool,
     job: &'a str,
     call: &'a NormalizedCall,
     reply: Option<ReplyKind>,
@@ -53,6 +48,7 @@ impl<'a> JobSite<'a> {
         Some(Self {
             fault: test.fault,
             messages: test.messages,
+            awaits_acknowledgment: test.awaits_acknowledgment,
             job: calls[start..end]
                 .iter()
                 .find_map(|call| call.job.as_deref())?,
@@ -81,34 +77,6 @@ impl<'a> Sites<'a> {
                 .is_none_or(|site| *self.0.entry(site).or_insert(sample) == sample)
         })
     }
-}
-
-/// Returns whether `test` is inside a long run of reads, and exists only because a file may be written there. An
-/// export that makes a hundred queries would otherwise get two hundred tests.
-pub(super) fn is_amid_queries(test: &TestCase, flow: &Flow) -> bool {
-    let Some(spot) = Spot::of(test, flow) else {
-        return false;
-    };
-    let is_for_files = match test.fault {
-        FaultKind::Kill => true,
-        FaultKind::Race => {
-            test.against.is_none()
-                && !test.in_one_process
-                && !flow.calls.iter().any(|other| conflict(spot.target, other))
-        }
-        _ => false,
-    };
-    let is_query = |call: &&FlowCall| !has_effect(call);
-    let earlier = spot.earlier.iter().copied().rev();
-    let before = earlier.take_while(is_query).count();
-    let later = flow.calls_of(spot.point.process.as_str());
-    let rest = later.skip(spot.earlier.len()).take_while(is_query).count();
-    is_for_files
-        && flow.has_files
-        && spot.covered.iter().all(is_query)
-        && before >= FIRST_READS
-        && rest > 1
-        && before + rest >= MIN_LONG_RUN
 }
 
 #[cfg(test)]
@@ -147,26 +115,5 @@ mod tests {
         ] {
             assert!(is_kept(FaultKind::Kill, "mail#2", other), "{other}");
         }
-    }
-
-    #[test]
-    fn a_long_run_of_reads_is_tested_for_files_at_its_start_and_its_end() {
-        let tested = |fault, length: usize| {
-            let reads: Vec<_> = ('a'..)
-                .take(length)
-                .map(|table| format!("select from {table}"))
-                .collect();
-            let flow = Flow {
-                has_files: true,
-                ..flow(&format!("receive, {}, update e", reads.join(", ")))
-            };
-            let is_tested = |at: &usize| !is_amid_queries(&test(fault, &reads[*at]), &flow);
-            (0..length).filter(is_tested).collect::<Vec<_>>()
-        };
-        assert_eq!(tested(FaultKind::Kill, 10), [0, 1, 9]);
-        // The job also writes the fifth table.
-        assert_eq!(tested(FaultKind::Race, 10), [0, 1, 4, 9]);
-        assert_eq!(tested(FaultKind::Rejected, 10).len(), 10);
-        assert_eq!(tested(FaultKind::Kill, 7).len(), 7);
     }
 }
