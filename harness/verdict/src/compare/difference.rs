@@ -18,6 +18,10 @@ const MAX_CHARS: usize = 300;
 /// The part of an address that stands for all broadcasts through a server.
 const BROADCASTS: &str = "(broadcasts)";
 
+/// A JSON value in which more members than this differ counts as a whole. The stored state of a workflow can
+/// have over a thousand.
+pub(crate) const MAX_SEPARATE_VALUES: usize = 20;
+
 /// A record that is missing, extra or changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
@@ -244,6 +248,14 @@ impl Difference {
         self
     }
 
+    /// Returns the changes of each column or field, with its name. Only one that holds JSON has several.
+    pub(crate) fn columns(&self) -> impl Iterator<Item = (&str, &[Change])> {
+        let columns = self
+            .changes
+            .chunk_by(|one, next| one.column() == next.column());
+        columns.map(|changes| (changes[0].column(), changes))
+    }
+
     /// Returns whether the difference shows too little or too much work.
     pub fn direction(&self) -> Direction {
         let all = |direction| {
@@ -263,7 +275,7 @@ impl Difference {
     }
 }
 
-/// Each change has its own line, unless the format is `{:#}`.
+/// Each change that is shown has its own line, unless the format is `{:#}`.
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (store, noun) = match self.store_kind {
@@ -291,13 +303,25 @@ impl fmt::Display for Difference {
             write!(f, " ({})", self.record)?;
         }
         let separator = if f.alternate() { ", " } else { "\n  " };
-        self.changes
-            .iter()
-            .try_for_each(|change| write!(f, "{separator}{change}"))
+        self.columns().try_for_each(|(column, changes)| {
+            let is_whole = changes.len() > MAX_SEPARATE_VALUES;
+            let (shown, others) = changes.split_at(if is_whole { 1 } else { changes.len() });
+            for change in shown {
+                write!(f, "{separator}{change}")?;
+            }
+            if is_whole {
+                write!(f, "{separator}and {} more values in {column}", others.len())?;
+            }
+            Ok(())
+        })
     }
 }
 
 impl Change {
+    fn column(&self) -> &str {
+        self.path.split(['.', '[']).next().unwrap_or_default()
+    }
+
     fn shorten(&mut self) {
         let expected = match &mut self.expected {
             Expectation::Value(Value::String(text)) | Expectation::Form(text) => Some(text),

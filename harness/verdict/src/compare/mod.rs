@@ -21,6 +21,7 @@ mod pattern;
 pub(crate) use self::blend::{Deviation, DeviationKind, References};
 #[cfg(test)]
 pub(crate) use self::difference::Content;
+pub(crate) use self::difference::MAX_SEPARATE_VALUES;
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation, Extra};
 pub use self::difference::{describe_all, ignore_hint, ignore_line};
 pub use self::expected::Comparison;

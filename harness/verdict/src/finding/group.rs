@@ -1,6 +1,7 @@
 //! Joins the windows that one change would fix.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use rehearsal_manifest::presets::Shape;
 
@@ -9,7 +10,7 @@ use super::rank::Rank;
 use super::warning::{Warning, restates_loss};
 use crate::cause::{Owner, race};
 use crate::compare::DifferenceKind;
-use crate::judge::damage::{DamageKey, Damaged, damage};
+use crate::judge::damage::{DamageKey, Damaged, damage_by_reasons};
 use crate::model::conflict::conflict;
 use crate::model::flow::FlowCall;
 use crate::model::mark::Mark;
@@ -342,9 +343,9 @@ impl<'a> Group<'a> {
 }
 
 /// Returns the reasons of `outcome` that its differences do not show, such as a missing timeout.
-pub(super) fn other_problems(outcome: &Outcome) -> Vec<DamageKey> {
+pub(super) fn other_problems(outcome: &Outcome) -> BTreeSet<DamageKey> {
     let is_other = |key: &DamageKey| matches!(key.state, Damaged::Reason(id) if !restates_loss(id));
-    let reasons = damage(outcome).into_keys().filter(is_other);
+    let reasons = damage_by_reasons(outcome).filter(is_other);
     // Without differences, each reason has a window of its own.
     reasons
         .filter(|_| !outcome.differences.is_empty())

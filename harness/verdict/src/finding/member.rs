@@ -45,25 +45,23 @@ pub(super) fn members<'a>(
     logs: &BTreeSet<&str>,
 ) -> Vec<Member<'a>> {
     let mut members = Vec::new();
-    for (series, mut window) in windows(flow, outcomes).into_iter().enumerate() {
+    for (series, window) in windows(flow, outcomes).into_iter().enumerate() {
+        let mut kept = Vec::from_iter(0..window.tests.len());
         if matches!(window.key.state, Damaged::Reason(_)) {
             // A reason goes with the differences of its test, so it needs no finding of its own.
-            window.tests.retain(|test| test.differences.is_empty());
+            kept.retain(|at| window.tests[*at].differences.is_empty());
         }
         let length = if window.trigger.fault == Race {
             1
         } else {
             usize::MAX
         };
-        for tests in window.tests.chunks(length) {
-            let part = Window {
-                tests: tests.to_vec(),
-                ..window.clone()
-            };
+        for part in kept.chunks(length).map(|part| window.part(part)) {
             members.push(Member {
                 flow,
                 series,
-                tests: tests
+                tests: part
+                    .tests
                     .iter()
                     .map(|outcome| indexes[&outcome.test.key()])
                     .collect(),
@@ -87,8 +85,9 @@ pub(super) fn members<'a>(
             .window
             .tests
             .iter()
+            .zip(&member.window.evidence)
             .zip(&member.tests)
-            .map(|(outcome, index)| {
+            .map(|((outcome, own), index)| {
                 let is_lost_by_library = lost.contains(index);
                 let context = warning::Context {
                     is_lost_by_library,
@@ -96,7 +95,7 @@ pub(super) fn members<'a>(
                     is_library_key,
                     is_refusal_harmful: drops_failures || has_earlier_effect(flow, &outcome.test),
                 };
-                warning::find(outcome, &member.window.key, context, flows)
+                warning::find(outcome, &member.window.key, own, context, flows)
             });
         member.warnings = warnings.collect();
     }

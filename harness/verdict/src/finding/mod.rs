@@ -28,7 +28,7 @@ use self::place::Place;
 use self::warning::Warning;
 use crate::cause::{Owner, advise, race};
 use crate::compare::Difference;
-use crate::judge::damage::{DamageKey, Damaged, Trigger, damage};
+use crate::judge::damage::{DamageKey, Trigger, damage_by_reasons};
 use crate::model::fault_kind::FaultKind::Race;
 use crate::model::mark::Mark;
 use crate::model::outcome::Outcome;
@@ -155,8 +155,8 @@ fn to_finding(group: &Group<'_>, outcomes: &[Outcome]) -> Finding {
     let tests: indexmap::IndexSet<usize> = pieces.iter().map(|piece| piece.outcome).collect();
     let reasons = tests
         .iter()
-        .flat_map(|index| damage(&outcomes[*index]).into_keys());
-    keys.extend(reasons.filter(|key| matches!(key.state, Damaged::Reason(_))));
+        .flat_map(|index| damage_by_reasons(&outcomes[*index]).collect::<BTreeSet<_>>());
+    keys.extend(reasons);
     let counted = pieces
         .iter()
         .filter(|piece| group.is_warning() || piece.warning.is_none());

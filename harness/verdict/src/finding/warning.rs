@@ -9,7 +9,7 @@ use rehearsal_core::duration::describe;
 use rehearsal_core::state::StoreKind;
 
 use crate::compare::{Change, Difference, DifferenceKind, Direction, Extra, REPLIES};
-use crate::judge::damage::{DamageKey, Damaged, damage, damage_in};
+use crate::judge::damage::{DamageKey, Damaged, damage_by_reasons};
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::Flow;
 use crate::model::mark::Mark;
@@ -84,10 +84,11 @@ pub(super) fn restates_loss(id: ReasonId) -> bool {
     )
 }
 
-/// Returns the evidence for the damage `key` of one test. `flows` are all that are known.
+/// Returns the evidence for the damage `key` of one test, which consists of its `own` differences. `flows` are all that are known.
 pub(super) fn find(
     outcome: &Outcome,
     key: &DamageKey,
+    own: &[&Difference],
     context: Context,
     flows: &[Flow],
 ) -> Option<Warning> {
@@ -96,8 +97,7 @@ pub(super) fn find(
             || context.is_lost_by_library
                 && matches!(id, ReasonId::CrashLoop | ReasonId::SharedFate)
     };
-    let has_other_problem = damage(outcome)
-        .keys()
+    let has_other_problem = damage_by_reasons(outcome)
         .any(|key| matches!(key.state, Damaged::Reason(id) if !is_known(id)));
     if !outcome.mark.is_failure()
         || has_other_problem
@@ -105,12 +105,6 @@ pub(super) fn find(
     {
         return None;
     }
-    let is_own = |difference: &&Difference| {
-        damage_in(outcome, difference)
-            .iter()
-            .any(|(own, _)| own == key)
-    };
-    let own: Vec<&Difference> = outcome.differences.iter().filter(is_own).collect();
     let all = |fits: &dyn Fn(&Difference) -> bool| {
         !own.is_empty() && own.iter().all(|difference| fits(difference))
     };
@@ -219,13 +213,16 @@ mod tests {
     use crate::compare::DifferenceKind::{Duplicate, Missing, Unexpected};
     use crate::compare::Expectation;
     use crate::for_tests::{flow, outcome, status};
+    use crate::judge::damage::windows;
     use crate::model::fault_kind::FaultKind::{Kill, PermanentError, Race, Rejected};
     use crate::model::outcome::MarkReason;
 
     /// Returns the evidence for each piece of damage, in the order of the addresses.
     fn evidence(outcome: &Outcome, context: Context, calls: &str) -> Vec<Option<Warning>> {
-        let keys = damage(outcome).into_keys();
-        keys.map(|key| find(outcome, &key, context, &[flow(calls)]))
+        let flows = [flow(calls)];
+        let windows = windows(&flows[0], std::slice::from_ref(outcome)).into_iter();
+        windows
+            .map(|window| find(outcome, &window.key, &window.evidence[0], context, &flows))
             .collect()
     }
 

@@ -5,7 +5,7 @@
 //!
 //! Consecutive tests with the same damage form a `Window`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -15,7 +15,7 @@ use regex::Regex;
 use rehearsal_core::redact::redactor;
 use serde::Deserialize;
 
-use crate::compare::{Difference, Direction, REPLIES};
+use crate::compare::{Change, Difference, Direction, MAX_SEPARATE_VALUES, REPLIES};
 use crate::judge::classify::mark_of;
 use crate::model::fault_kind::{FaultClass, FaultKind};
 use crate::model::flow::{Flow, FlowCall};
@@ -90,6 +90,8 @@ pub(crate) struct Window<'a> {
     pub(crate) trigger: Trigger,
     /// The tests, in plan order. There is at least one.
     pub(crate) tests: Vec<&'a Outcome>,
+    /// For each of those tests, the differences that are this damage.
+    pub(crate) evidence: Vec<Vec<&'a Difference>>,
     /// The outcomes of all tests of the exploration.
     pub(crate) all: &'a [Outcome],
     /// The largest number of records, or of repeats of a change to a number, for one hit of a fault.
@@ -122,7 +124,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
     for outcome in outcomes.filter(|outcome| !matches!(outcome.mark, Mark::Unreached | Mark::Error))
     {
         let trigger = Trigger::of(&outcome.test);
-        let damage = damage(outcome);
+        let damage = extents(outcome);
         let open = open
             .entry((
                 trigger,
@@ -157,12 +159,13 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
             .position(&outcome.test)
             .filter(|_| trigger.then.is_none());
         // Add the test to the open window of each of its kinds of damage, or start a new one.
-        for (key, amount) in damage {
+        for (key, Extent { amount, evidence }) in damage {
             let index = *open.entry(key.clone()).or_insert_with(|| {
                 windows.push(Window {
                     key,
                     trigger,
                     tests: Vec::new(),
+                    evidence: Vec::new(),
                     all,
                     amount: 1,
                     positions: position.map(|position| position..=position),
@@ -171,6 +174,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
             });
             let window = &mut windows[index];
             window.tests.push(outcome);
+            window.evidence.push(evidence);
             if let (Some(range), Some(position)) = (&mut window.positions, position) {
                 *range = *range.start()..=position.max(*range.end());
             }
@@ -187,14 +191,50 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
     windows
 }
 
+/// One kind of damage in one test.
+#[derive(Default)]
+struct Extent<'a> {
+    amount: u32,
+    evidence: Vec<&'a Difference>,
+}
+
 /// Returns the damage in one test, each kind with its amount. It is empty if the test passed or had
 /// a harness error.
 pub fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
-    let mut all = BTreeMap::new();
-    if !outcome.mark.is_failure() && outcome.mark != Mark::Inconclusive {
+    let extents = extents(outcome).into_iter();
+    extents.map(|(key, extent)| (key, extent.amount)).collect()
+}
+
+fn can_have_damage(outcome: &Outcome) -> bool {
+    outcome.mark.is_failure() || outcome.mark == Mark::Inconclusive
+}
+
+fn extents(outcome: &Outcome) -> BTreeMap<DamageKey, Extent<'_>> {
+    let mut all: BTreeMap<DamageKey, Extent<'_>> = BTreeMap::new();
+    if !can_have_damage(outcome) {
         return all;
     }
-    let reasons = outcome.reasons.iter().filter_map(|reason| {
+    for difference in &outcome.differences {
+        let mut own: BTreeMap<DamageKey, u32> = BTreeMap::new();
+        for (key, amount) in damage_in(outcome, difference) {
+            *own.entry(key).or_default() += amount;
+        }
+        for (key, amount) in own {
+            let extent = all.entry(key).or_default();
+            extent.amount += amount;
+            extent.evidence.push(difference);
+        }
+    }
+    for key in damage_by_reasons(outcome) {
+        all.entry(key).or_default().amount += 1;
+    }
+    all
+}
+
+/// Returns the part of a test's [`damage`] that names no state.
+pub(crate) fn damage_by_reasons(outcome: &Outcome) -> impl Iterator<Item = DamageKey> {
+    let reasons = outcome.reasons.iter().filter(|_| can_have_damage(outcome));
+    reasons.filter_map(|reason| {
         let kind = match reason.id {
             // These only explain the other reasons and the differences.
             ReasonId::TimeLimit
@@ -215,41 +255,47 @@ pub fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
             ReasonId::Rule(_) => Mark::WrongState,
             _ => Mark::Stuck,
         };
-        Some((DamageKey::new(outcome, Damaged::Reason(reason.id), kind), 1))
-    });
-    let differences = outcome.differences.iter();
-    for (key, amount) in differences
-        .flat_map(|difference| damage_in(outcome, difference))
-        .chain(reasons)
-    {
-        *all.entry(key).or_default() += amount;
-    }
-    all
+        Some(DamageKey::new(outcome, Damaged::Reason(reason.id), kind))
+    })
 }
 
-pub(crate) fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)> {
-    // An address can contain a secret, and the accepted findings are committed.
-    let at = |address: &str| Damaged::from(redactor().stable(address).into_owned());
+fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)> {
+    let key = |address: &str, kind| {
+        // An address can contain a secret, and the accepted findings are committed.
+        let state = Damaged::from(redactor().stable(address).into_owned());
+        DamageKey::new(outcome, state, kind)
+    };
     if difference.changes.is_empty() {
-        return vec![(
-            DamageKey::new(outcome, at(&difference.address), mark_of(difference)),
-            1,
-        )];
+        return vec![(key(&difference.address, mark_of(difference)), 1)];
     }
-    // Each column counts by itself, so that a known wrong status cannot hide a wrong balance.
-    let changes = difference.changes.iter().map(|change| {
-        let path = change.path.split('[').next().unwrap_or_default();
-        let kind = match change.direction {
-            Direction::TooLittle => Mark::Lost,
-            Direction::TooMuch => Mark::Duplicated,
-            Direction::Unknown => Mark::WrongState,
-        };
+    let key_at = |path: &str, kind| {
         // In a race, chance decides which message's member of a shared record is damaged.
         let path = MESSAGE.replace_all(path, "*");
-        let state = format!("{}.{path}", difference.address);
-        (DamageKey::new(outcome, at(&state), kind), change.amount)
-    });
-    changes.collect()
+        key(&format!("{}.{path}", difference.address), kind)
+    };
+    let kind_of = |change: &Change| match change.direction {
+        Direction::TooLittle => Mark::Lost,
+        Direction::TooMuch => Mark::Duplicated,
+        Direction::Unknown => Mark::WrongState,
+    };
+    // Each value counts by itself, so that a known wrong status cannot hide a wrong balance.
+    let mut all = Vec::new();
+    for (column, changes) in difference.columns() {
+        if changes.len() > MAX_SEPARATE_VALUES {
+            let kinds: BTreeSet<Mark> = changes.iter().map(kind_of).collect();
+            all.extend(kinds.into_iter().map(|kind| {
+                let own = changes.iter().filter(|change| kind_of(change) == kind);
+                let amount = own.map(|change| change.amount).max();
+                (key_at(column, kind), amount.unwrap_or(1))
+            }));
+        } else {
+            all.extend(changes.iter().map(|change| {
+                let path = change.path.split('[').next().unwrap_or_default();
+                (key_at(path, kind_of(change)), change.amount)
+            }));
+        }
+    }
+    all
 }
 
 impl<'a> Window<'a> {
@@ -269,10 +315,21 @@ impl<'a> Window<'a> {
 
     /// Returns the differences of the example that are this damage.
     pub(crate) fn differences(&self) -> impl Iterator<Item = &'a Difference> {
-        self.example().differences.iter().filter(|difference| {
-            let damage = damage_in(self.example(), difference);
-            damage.iter().any(|(key, _)| *key == self.key)
-        })
+        self.evidence[0].iter().copied()
+    }
+
+    /// Returns this window with only the tests at `indexes`.
+    pub(crate) fn part(&self, indexes: &[usize]) -> Self {
+        let indexes = indexes.iter();
+        let parts = indexes.map(|at| (self.tests[*at], self.evidence[*at].clone()));
+        let (tests, evidence) = parts.unzip();
+        Self {
+            key: self.key.clone(),
+            tests,
+            evidence,
+            positions: self.positions.clone(),
+            ..*self
+        }
     }
 
     pub(crate) fn difference(&self) -> Option<&'a Difference> {
@@ -368,7 +425,7 @@ impl<F: FromStr<Err = String>> TryFrom<String> for Trigger<F> {
 mod tests {
     use super::*;
     use crate::compare::DifferenceKind::{Changed, Duplicate, Missing};
-    use crate::compare::{Change, Expectation};
+    use crate::compare::Expectation;
     use crate::for_tests::outcome;
     use crate::model::fault_kind::FaultKind::{Kill, Rejected, Unavailable};
     use crate::model::outcome::MarkReason;
@@ -430,16 +487,44 @@ mod tests {
         assert_eq!(marks.map(count), [2, 1, 1, 1]);
     }
 
-    #[test]
-    fn each_changed_column_counts_by_itself() {
-        let change = |path: &str, direction, amount| Change {
+    fn change(path: &str, direction: Direction, amount: u32) -> Change {
+        Change {
             path: path.to_owned(),
             expected: Expectation::Absent,
             actual: None,
             seconds_from_now: None,
             direction,
             amount,
+        }
+    }
+
+    #[test]
+    fn a_large_json_value_counts_once_for_each_direction() {
+        let with_lost_steps = |count| {
+            let mut changed = outcome(Kill, "a", &[(Changed, "runs")]);
+            let steps = (0..count).map(|step| format!("context.step{step}"));
+            let lost = steps.map(|path| change(&path, Direction::TooLittle, 1));
+            let others = [
+                change("context.total", Direction::TooMuch, 2),
+                change("state", Direction::Unknown, 1),
+            ];
+            changed.differences[0].changes = lost.chain(others).collect();
+            changed
         };
+        let small = with_lost_steps(MAX_SEPARATE_VALUES - 1);
+        assert_eq!(damage(&small).len(), MAX_SEPARATE_VALUES + 1);
+        let large = with_lost_steps(1000);
+        assert_eq!(large.differences[0].to_string().lines().count(), 4);
+        let expected = [
+            "lost runs.context: kill 1",
+            "duplicated runs.context: kill 2",
+            "wrong state runs.state: kill 1",
+        ];
+        assert_eq!(describe(&[large]), expected);
+    }
+
+    #[test]
+    fn each_changed_column_counts_by_itself() {
         let mut changed = outcome(Kill, "a", &[(Changed, "accounts")]);
         changed.differences[0].changes = vec![
             change("balance", Direction::TooMuch, 2),
