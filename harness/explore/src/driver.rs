@@ -399,7 +399,9 @@ fn test(
         outcomes.extend(run.outcomes_of(&pairs));
     }
     // Source lines cost another run for each kind, so only those with a finding get them.
+    let computation = interrupt.computation();
     let failing = findings(&plan, &outcomes).into_iter();
+    drop(computation);
     let failing = failing.map(|finding| finding.tests[0].kind.clone());
     let failing = failing.filter(|kind| !behavior.reuse.kinds.contains(kind));
     let sources = recorder.find_sources(failing.collect(), interrupt);

@@ -156,7 +156,9 @@ pub(super) fn explore(
         denies_warnings: deny.denies_warnings(),
         ..GatedRun::new(&exploration.plan, &exploration.outcomes, &request)
     };
+    let computation = console.interrupt.computation();
     let report = summarize(&gate, &run, request.shard, rerun);
+    drop(computation);
     print_results(&report, &exploration, &request, arguments, console)?;
     let interruption = exploration.interrupted.then(|| {
         let command = resume_command(arguments, &request);
