@@ -59,6 +59,11 @@ impl Place {
         let mut calls = calls.into_iter().flatten();
         let has_line = calls.clone().any(is_line);
         match calls.find_map(|call| call.missing_line) {
+            // If the job's code passes for a library, all of its calls seem to be the worker library's.
+            Some(reason @ MissingLine::OnlyLibraries) if !has_line => Some(Self {
+                missing_line: Some(reason),
+                ..Self::default()
+            }),
             Some(reason) if !has_line => Some(Self {
                 missing_line: Some(reason),
                 ..place.unwrap_or_default()
