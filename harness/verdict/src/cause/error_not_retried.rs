@@ -6,13 +6,13 @@ use rehearsal_manifest::presets::Shape;
 use super::owner::is_error_of_job;
 use super::proof::{Blame, Cause, Proof};
 use super::subject::Subject;
-use super::suspects::Suspects;
+use super::suspects::{Suspects, is_redelivered, is_retry_in_vain};
 use super::symptoms::Symptoms;
 use super::{acknowledged_too_early, claim_not_released, marked_too_early};
-use crate::judge::damage::{Window, damage};
+use crate::judge::damage::Window;
 use crate::model::fault_kind::FaultKind;
-use crate::model::flow::{Event, Flow, FlowCall};
-use crate::model::outcome::{Outcome, ReasonId};
+use crate::model::flow::{Flow, FlowCall};
+use crate::model::outcome::ReasonId;
 
 pub(super) const CAUSE: Cause = Cause {
     proofs: &[
@@ -77,22 +77,6 @@ fn prove_set_aside<'a>(flow: &'a Flow, window: &Window<'_>) -> Option<Blame<'a>>
         && (fault == FaultKind::Outage || !is_redelivered(example))
         && !is_retry_in_vain(window);
     is_proven.then(|| Blame(flow.target(&example.test)))
-}
-
-fn is_redelivered(outcome: &Outcome) -> bool {
-    let mut later = outcome.after_fault();
-    later.any(|event| matches!(event, Event::Call { kind, .. } if kind.is_delivery()))
-}
-
-/// Returns whether a crash at the same point has led to another attempt, which has left the same damage.
-fn is_retry_in_vain(window: &Window<'_>) -> bool {
-    let point = window.example().test.site.crash_point();
-    window.peers().any(|crash| {
-        crash.test.fault == FaultKind::Kill
-            && crash.test.points().any(|own| Some(own) == point)
-            && is_redelivered(crash)
-            && damage(crash).contains_key(&window.key)
-    })
 }
 
 fn explain(subject: &Subject<'_>) -> String {

@@ -3,11 +3,12 @@
 use rehearsal_core::normalized::Signature;
 
 use crate::compare::{Difference, DifferenceKind};
-use crate::judge::damage::Window;
+use crate::judge::damage::{Window, damage};
 use crate::model::conflict::uses;
 use crate::model::fault_kind::FaultKind;
 use crate::model::flow::{CallKind, Event, Flow, FlowCall};
-use crate::model::outcome::{FollowUp, SecondChance};
+use crate::model::mark::Mark;
+use crate::model::outcome::{FollowUp, Outcome, SecondChance};
 
 /// The calls around a window.
 ///
@@ -62,9 +63,14 @@ impl<'a, 'w> Suspects<'a, 'w> {
     /// Returns whether an error has ended a job that its broker no longer has, so that no attempt could
     /// take over its `claim`.
     pub(super) fn has_ended_for_good(&self, claim: &FlowCall) -> bool {
+        // A worker that catches the error removes the message afterwards.
+        let is_over = self.window.example().mark != Mark::Stuck;
+        let mut done = self.done.iter().copied();
+        let delivery = done.rfind(|call| is_over && call.kind.is_delivery());
         claim.kind == CallKind::Write
             && self
                 .removal()
+                .or(delivery)
                 .is_some_and(|call| !self.is_in_database(call))
             && self.window.trigger.fault.fails_call()
             && !self.is_retried()
@@ -133,7 +139,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .rest
             .iter()
             .filter(|call| call.kind == CallKind::Acknowledge);
-        let is_unrecorded = (self.window.trigger.fault.kills()
+        // The parent of a child that dies goes on to record the delivery.
+        let fault = self.window.trigger.fault;
+        let is_unrecorded = (fault.kills() && fault != FaultKind::KillChild
             || target.is_some_and(|target| is_delivery_or_its_record(self.flow, last, target)))
             // A message that is acknowledged after the fault was still in its queue (`drain-deadline`).
             && !acknowledgements.any(|call| self.occurs_after_fault(call));
@@ -146,7 +154,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
     pub(super) fn is_retried(&self) -> bool {
         // If a second run does not help after a write of the job, that write is what stops it.
         let chance = self.window.example().second_chance.as_ref();
-        if chance.is_some_and(SecondChance::is_in_vain) && self.opening_write().is_some() {
+        let is_in_vain =
+            || chance.is_some_and(SecondChance::is_in_vain) || is_retry_in_vain(self.window);
+        if self.opening_write().is_some() && is_in_vain() {
             return true;
         }
         let delivery = self
@@ -216,6 +226,22 @@ impl<'a, 'w> Suspects<'a, 'w> {
     }
 }
 
+pub(super) fn is_redelivered(outcome: &Outcome) -> bool {
+    let mut later = outcome.after_fault();
+    later.any(|event| matches!(event, Event::Call { kind, .. } if kind.is_delivery()))
+}
+
+/// Returns whether a crash at the same point has led to another attempt, which has left the same damage.
+pub(super) fn is_retry_in_vain(window: &Window<'_>) -> bool {
+    let point = window.example().test.site.crash_point();
+    window.peers().any(|crash| {
+        crash.test.fault == FaultKind::Kill
+            && crash.test.points().any(|own| Some(own) == point)
+            && is_redelivered(crash)
+            && damage(crash).contains_key(&window.key)
+    })
+}
+
 /// Returns whether `target` is `delivery`, or the call with which a library records that delivery.
 pub(super) fn is_delivery_or_its_record(
     flow: &Flow,
@@ -236,7 +262,10 @@ pub(super) fn is_delivery_or_its_record(
 
 pub(super) fn has_call<'e>(events: impl IntoIterator<Item = &'e Event>, call: &FlowCall) -> bool {
     events.into_iter().any(|event| {
-        matches!(event, Event::Call { by, call: made, .. }
-            if by.role == call.process && call.call.covers(made))
+        // A poll that finds nothing is the same call as a delivery.
+        matches!(event, Event::Call { by, call: made, kind, .. }
+            if by.role == call.process
+                && call.call.covers(made)
+                && (kind.is_delivery() || !call.kind.is_delivery()))
     })
 }

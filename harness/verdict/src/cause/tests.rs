@@ -7,7 +7,7 @@ use crate::compare::DifferenceKind::{Duplicate, Missing, MissingExpiry, Unexpect
 use crate::for_tests::{after, failed, flow, status, test, then_calls};
 use crate::judge::damage::windows;
 use crate::model::fault_kind::FaultKind::{Kill, Paused, Rejected, Restart};
-use crate::model::flow::{CallKind, UsedLibrary};
+use crate::model::flow::{CallKind, Event, UsedLibrary};
 use crate::model::outcome::{MarkReason, Outcome, ReasonId, SecondChance};
 use crate::model::point::Site;
 
@@ -368,9 +368,26 @@ fn the_last_write_is_not_blamed_for_the_state_of_an_earlier_one() {
 fn a_status_is_not_a_claim_if_its_job_is_never_retried() {
     let mut ended = failed(test(Rejected, "POST /a"), &[(Missing, "partner/a")]);
     ended.differences.push(status("z", "sending"));
-    let calls = flow("receive, ack, update z, POST /a, update z");
+    for calls in [
+        "receive, ack, update z, POST /a, update z",
+        "receive, update z, POST /a, update z, ack",
+    ] {
+        assert_eq!(
+            diagnose(&flow(calls), ended.clone()),
+            "error-not-retried POST /a (application)"
+        );
+    }
+}
+
+#[test]
+fn a_poll_that_finds_nothing_is_not_a_retry() {
+    let lost = failed(test(Rejected, "POST /a"), &[(Missing, "partner/a")]);
+    let mut lost = then_calls(lost, "ack, receive");
+    if let Some(Event::Call { kind, .. }) = lost.sequence.last_mut() {
+        *kind = CallKind::Write;
+    }
     assert_eq!(
-        diagnose(&calls, ended),
+        diagnose(&flow("receive, insert b, POST /a, ack"), lost),
         "error-not-retried POST /a (application)"
     );
 }
