@@ -263,10 +263,12 @@ impl Activity<'_> {
             })
     }
 
-    /// Returns whether the process of `hit` has asked for another message since then.
+    /// Returns whether the process of `hit` has asked for another message since then. Only the queue of its
+    /// latest job counts, because each other queue can have a consumer of its own.
     pub fn has_asked_for_more(&self, hit: &Hit) -> bool {
         let own = || self.calls.by(&hit.incarnation);
-        let Some(delivery) = own().find(|call| call.received > 0) else {
+        let deliveries = own().filter(|call| call.received > 0 && call.answered <= hit.at);
+        let Some(delivery) = deliveries.last() else {
             return false;
         };
         let later = own().filter(|call| call.answered > hit.at);
@@ -671,6 +673,28 @@ mod tests {
         assert!(!has_received(2, call("UPDATE", 200)));
         assert!(!has_received(2, receive(50)));
         assert!(!has_received(1, receive(200)));
+    }
+
+    #[test]
+    fn only_a_poll_of_its_own_queue_shows_that_a_job_is_over() {
+        let from_other_queue = |received, millis| AnsweredCall {
+            received,
+            ..call("poll other", millis)
+        };
+        let request = call("POST /a", 300).call;
+        let hit = Hit {
+            fault: rehearsal_core::ids::FaultId(1),
+            incarnation: request.incarnation,
+            call: request.id,
+            values: request.values,
+            at: request.began,
+        };
+        let is_over = |later| {
+            let calls = started(&[from_other_queue(1, 100), receive(200), later]);
+            ask(&calls, 9000, |activity| activity.has_asked_for_more(&hit))
+        };
+        assert!(is_over(poll(8000)));
+        assert!(!is_over(from_other_queue(0, 8000)));
     }
 
     #[test]
