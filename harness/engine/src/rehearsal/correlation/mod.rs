@@ -60,6 +60,7 @@ pub mod search;
 pub(crate) mod unattributed;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use indexmap::IndexSet;
@@ -73,6 +74,7 @@ use rehearsal_proxy::call::{
 };
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use rehearsal_proxy::intercept::Call;
+use rustc_hash::FxBuildHasher;
 
 use self::aliases::Aliases;
 use self::co_occurrence::CoOccurrences;
@@ -126,7 +128,8 @@ pub(crate) struct PendingCorrelation {
 struct AnonymousRequest {
     call: CallId,
     dependency: DependencyName,
-    content: Vec<u8>,
+    /// A hash of the body, which can have many megabytes.
+    content: u64,
     message: Option<MessageName>,
 }
 
@@ -644,7 +647,7 @@ impl Correlator {
                 .extend((!by_id).then(|| AnonymousRequest {
                     call: call.id,
                     dependency: call.dependency.clone(),
-                    content: call.request.inner().payload().content,
+                    content: FxBuildHasher.hash_one(&call.request.inner().payload().content[..]),
                     message: journal.sole_in_flight(&call.caller),
                 }));
             return;
@@ -679,7 +682,8 @@ impl Correlator {
                 .enumerate()
                 .filter(|(_, request)| request.dependency == *dependency)
         };
-        let equal = to_service().rfind(|(_, request)| request.content == body);
+        let content = FxBuildHasher.hash_one(body);
+        let equal = to_service().rfind(|(_, request)| request.content == content);
         let (index, _) = equal.or(sole(to_service()))?;
         requests.remove(index).message
     }
