@@ -28,6 +28,9 @@ use super::template_database::connect;
 
 /// The number of pages from which a table is frozen in the template.
 const MIN_FROZEN_PAGES: i64 = 128;
+/// A connection keeps only a hundred prepared statements, so one for each table would be planned anew in each
+/// snapshot.
+const TABLES_PER_QUERY: usize = 100;
 /// How often to try a snapshot. An attempt fails if the connection is stale, or if the system locks
 /// or replaces a table.
 const MAX_ATTEMPTS: usize = 5;
@@ -171,26 +174,34 @@ impl Relation {
         });
         Ok(rows.collect())
     }
+}
 
-    /// Returns the number of rows on each of the first `pages` pages. The number is -1 if a row
-    /// was written by transaction `horizon` or a later one.
-    async fn row_counts(
-        &self,
-        connection: &mut PgConnection,
-        pages: i64,
-        horizon: &str,
-    ) -> sqlx::Result<Vec<i64>> {
-        if pages == 0 {
-            return Ok(Vec::new());
-        }
-        let query = format!(
-            "select (select case when min(age(r.xmin)) <= age($2::xid) then -1 else count(*) end \
-             from only {} r where {ON_PAGE}) from generate_series(0, $1 - 1) g(p) order by p",
-            self.sql_name
-        );
-        let query = sqlx::query_scalar(AssertSqlSafe(query));
-        query.bind(pages).bind(horizon).fetch_all(connection).await
+/// The number of rows on each page, by the OID of the relation. The number is -1 if a row is too new.
+type RowCounts = HashMap<i64, Vec<i64>>;
+
+/// Counts the rows on the given number of pages of each relation. A row is too new if it was written by
+/// transaction `horizon` or a later one.
+async fn count_rows(
+    connection: &mut PgConnection,
+    relations: &[(&Relation, i64)],
+    horizon: &str,
+) -> sqlx::Result<RowCounts> {
+    let relations = relations.iter().filter(|(_, pages)| *pages > 0);
+    // A query without parameters is planned only once.
+    let queries = relations.map(|(Relation { oid, sql_name, .. }, pages)| {
+        format!(
+            "select {oid}::int8, array(select (select case when min(age(r.xmin)) <= age('{horizon}'::xid) \
+             then -1 else count(*) end from only {sql_name} r where {ON_PAGE}) \
+             from generate_series(0, {pages}::int8 - 1) g(p) order by p)"
+        )
+    });
+    let queries: Vec<String> = queries.collect();
+    let mut counts = RowCounts::new();
+    for batch in queries.chunks(TABLES_PER_QUERY) {
+        let query = sqlx::query_as::<_, (i64, Vec<i64>)>(AssertSqlSafe(batch.join(" union all ")));
+        counts.extend(query.fetch_all(&mut *connection).await?);
     }
+    Ok(counts)
 }
 
 /// A relation as the `prepare` commands left it.
@@ -246,15 +257,19 @@ impl Baseline {
             pg_stat_get_bgwriter_stat_reset_time()::text";
         let (horizon, statistics_reset): (String, _) =
             sqlx::query_as(query).fetch_one(&mut connection).await?;
-        let mut relations = Vec::new();
-        for relation in Relation::list(&mut connection).await? {
+        let listed = Relation::list(&mut connection).await?;
+        for relation in &listed {
             if relation.pages >= MIN_FROZEN_PAGES {
                 let freeze = format!("vacuum (freeze, truncate false) {}", relation.sql_name);
                 connection.execute(AssertSqlSafe(freeze)).await?;
             }
-            let row_counts = relation.row_counts(&mut connection, relation.pages, &horizon);
+        }
+        let whole: Vec<_> = listed.iter().map(|one| (one, one.pages)).collect();
+        let mut counts = count_rows(&mut connection, &whole, &horizon).await?;
+        let mut relations = Vec::new();
+        for relation in listed {
             let prepared = PreparedRelation {
-                row_counts: row_counts.await?,
+                row_counts: counts.remove(&relation.oid).unwrap_or_default(),
                 relation,
                 rows: Mutex::default(),
             };
@@ -349,25 +364,34 @@ impl Session {
         Ok((is_reliable == Some(true)).then_some(pages))
     }
 
-    /// Returns the pages that may differ between `relation` and `prepared`.
+    /// Returns the pages that may differ between each relation and its prepared form, by its OID.
     async fn changed_pages(
         &mut self,
-        relation: &Relation,
-        prepared: &PreparedRelation,
+        pairs: &[(&Relation, &PreparedRelation)],
         baseline: &Baseline,
-    ) -> sqlx::Result<Vec<i64>> {
-        let prepared_pages = prepared.relation.pages;
-        if self.can_read_visibility
-            && prepared_pages >= MIN_FROZEN_PAGES
-            && let Some(pages) = self.unfrozen_pages(relation, baseline).await?
-        {
-            return Ok(pages);
+    ) -> sqlx::Result<HashMap<i64, Vec<i64>>> {
+        let mut changed = HashMap::new();
+        let mut scanned = Vec::new();
+        for &(relation, prepared) in pairs {
+            if self.can_read_visibility
+                && prepared.relation.pages >= MIN_FROZEN_PAGES
+                && let Some(pages) = self.unfrozen_pages(relation, baseline).await?
+            {
+                changed.insert(relation.oid, pages);
+            } else {
+                scanned.push((relation, prepared.relation.pages));
+            }
         }
-        let counts = relation.row_counts(&mut self.connection, prepared_pages, &baseline.horizon);
-        let counts = counts.await?;
-        let pages = (0..).zip(counts.iter().zip(&prepared.row_counts));
-        let changed = pages.filter_map(|(page, (now, before))| (now != before).then_some(page));
-        Ok(changed.chain(prepared_pages..relation.pages).collect())
+        let counts = count_rows(&mut self.connection, &scanned, &baseline.horizon).await?;
+        for (relation, prepared) in pairs {
+            changed.entry(relation.oid).or_insert_with(|| {
+                let counts = counts.get(&relation.oid).into_iter().flatten();
+                let pages = (0..).zip(counts.zip(&prepared.row_counts));
+                let old = pages.filter_map(|(page, (now, before))| (now != before).then_some(page));
+                old.chain(prepared.relation.pages..relation.pages).collect()
+            });
+        }
+        Ok(changed)
     }
 
     /// Returns the stores that show how the database differs from `baseline`: its tables, its
@@ -385,18 +409,24 @@ impl Session {
         let mut unmatched: BTreeMap<i64, _> = (baseline.relations.iter())
             .map(|prepared| (prepared.relation.oid, prepared))
             .collect();
+        let pairs = relations.iter().filter_map(|relation| {
+            let prepared = *unmatched.get(&relation.oid)?;
+            let is_same = relation.has_layout_of(&prepared.relation);
+            is_same.then_some((relation, prepared))
+        });
+        let pairs: Vec<_> = pairs.collect();
+        let mut changed = self.changed_pages(&pairs, baseline).await?;
         let mut originals: Vec<PreparedPages<'_>> = Vec::new();
         let mut tables: BTreeMap<&str, Table<'_>> = BTreeMap::new();
         for relation in &relations {
-            let pages = match unmatched.get(&relation.oid).copied() {
-                Some(prepared) if relation.has_layout_of(&prepared.relation) => {
-                    unmatched.remove(&relation.oid);
-                    let pages = self.changed_pages(relation, prepared, baseline).await?;
-                    let existed = |page: &i64| *page < prepared.relation.pages;
-                    originals.push((prepared, pages.iter().copied().filter(existed).collect()));
-                    pages
-                }
-                _ => relation.all_pages(),
+            let pages = if let Some(pages) = changed.remove(&relation.oid)
+                && let Some(prepared) = unmatched.remove(&relation.oid)
+            {
+                let existed = |page: &i64| *page < prepared.relation.pages;
+                originals.push((prepared, pages.iter().copied().filter(existed).collect()));
+                pages
+            } else {
+                relation.all_pages()
             };
             let rows = relation.rows(&mut self.connection, &pages).await?;
             let table = tables.entry(&relation.store).or_default();

@@ -17,16 +17,19 @@ use super::catalog::Object;
 
 /// Selects the name and the `Counter` of each sequence that may be a counter. It leaves out those
 /// that cache values, belong to a column or are used in a column's default.
+///
+/// `not in` reads `pg_depend` once. A search for each sequence takes half a second with 500 tables.
 const SEQUENCES_SQL: &str = "select \
-    case schemaname when 'public' then '' else schemaname || '.' end || sequencename, \
-    coalesce(last_value * sign, unused), unused, step from pg_sequences, \
-    lateral (select sign(increment_by)::int8, abs(increment_by)) i(sign, step), \
-    lateral (select start_value * sign - step) u(unused), \
-    lateral (select format('%I.%I', schemaname, sequencename)::regclass::oid) s(oid) \
-    where cache_size = 1 and schemaname not like 'pg\\_%' \
-    and not exists (select from pg_depend where \
-        classid = 'pg_class'::regclass and objid = s.oid and deptype in ('a', 'i') \
-        or classid = 'pg_attrdef'::regclass and refobjid = s.oid)";
+    case nspname when 'public' then '' else nspname || '.' end || relname, \
+    coalesce(case when has_sequence_privilege(seqrelid, 'select, usage') \
+        then pg_sequence_last_value(seqrelid) end * sign, unused), unused, step \
+    from pg_sequence join pg_class c on c.oid = seqrelid join pg_namespace n on n.oid = relnamespace, \
+    lateral (select sign(seqincrement)::int8, abs(seqincrement)) i(sign, step), \
+    lateral (select seqstart * sign - step) u(unused) \
+    where seqcache = 1 and nspname not like 'pg\\_%' \
+    and seqrelid not in (select objid from pg_depend \
+        where classid = 'pg_class'::regclass and deptype in ('a', 'i')) \
+    and seqrelid not in (select refobjid from pg_depend where classid = 'pg_attrdef'::regclass)";
 
 /// Selects the table, the column and the [`Generator`] of each sequence of a column.
 const GENERATORS_SQL: &str = "select \
