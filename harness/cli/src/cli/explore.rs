@@ -327,7 +327,7 @@ fn print_results(
         let left = Vec::from_iter(left.into_iter().flatten()).join(", and ");
         let _ = writeln!(
             text,
-            "out of time: `--for` left out {left}; run them with `{command}`"
+            "out of time: `--for` left out {left}; go on with `{command}`"
         );
     }
     if arguments.timings {
@@ -390,6 +390,7 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
         args.extend(["--jobs".to_owned(), jobs.to_string()]);
     }
     args.extend(arguments.system.to_args());
+    args.extend(arguments.gate.to_args());
     command_line("explore", &args)
 }
 

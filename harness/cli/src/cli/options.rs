@@ -34,7 +34,7 @@ pub(super) struct SystemArguments {
     /// `driver`]
     #[arg(long, value_name = "DRIVER")]
     pub(super) driver: Option<DriverKind>,
-    /// Run the `prepare` commands and all tests, and remove any saved results of the same options
+    /// Run the `prepare` commands and all tests. Save no results, and remove those of the same options
     #[arg(long)]
     pub(super) no_cache: bool,
 }
@@ -148,6 +148,17 @@ impl AcceptArguments {
         GateFiles::open(check.as_deref(), accept.as_deref()).map_err(CommandError::invalid)
     }
 
+    fn to_args(&self) -> Vec<String> {
+        let options = [("--check", &self.check), ("--accept", &self.accept)].into_iter();
+        let given = options.filter_map(|(name, file)| Some((name, file.as_ref()?)));
+        given
+            .map(|(name, file)| match file.to_str() {
+                Some(DEFAULT_FILE) => name.to_owned(),
+                _ => format!("{name}={}", file.display()),
+            })
+            .collect()
+    }
+
     /// Returns the arguments that save to the file of `--check`.
     pub(super) fn to_accept_args(&self) -> Vec<String> {
         let file = self
@@ -195,6 +206,10 @@ pub(super) struct GateArguments {
 }
 
 impl GateArguments {
+    pub(super) fn to_args(&self) -> Vec<String> {
+        [self.deny.to_args(), self.files.to_args()].concat()
+    }
+
     /// Returns the arguments that accept what this gate checks.
     pub(super) fn to_accept_args(&self) -> Vec<String> {
         [self.deny.to_args(), self.files.to_accept_args()].concat()

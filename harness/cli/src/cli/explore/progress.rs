@@ -300,7 +300,7 @@ fn describe_estimate(estimate: Duration, limit: Option<Duration>) -> String {
     let seconds = estimate.as_secs();
     match limit.filter(|limit| *limit < estimate) {
         Some(limit) => format!(
-            "which would take about {seconds} s; none starts after {} s",
+            "which would take about {seconds} s; they may start for another {} s",
             limit.as_secs()
         ),
         None => format!("which will take about {seconds} s"),
