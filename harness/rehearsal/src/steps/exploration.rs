@@ -15,6 +15,7 @@ use rehearsal_gherkin::{
 };
 use rehearsal_manifest::{Manifest, sample};
 use rehearsal_run::{Exit, Interrupt};
+use rehearsal_verdict::judge::damage::damage_to_values;
 use rehearsal_verdict::{
     DamageKey, Damaged, FaultKind, Finding, Mark, Owner, Phase, Request, findings,
 };
@@ -318,9 +319,14 @@ fn check_findings(explorer: &Explorer, is_meant: impl Fn(&DamageKey) -> bool) ->
     all.retain(|finding| {
         !explorer.spares_library || !matches!(finding.owner, Owner::Library { .. })
     });
+    let has_meant_value = |finding: &Finding| {
+        let outcomes = results.outcomes.iter();
+        let own = outcomes.filter(|outcome| finding.tests.contains(&outcome.test));
+        own.flat_map(damage_to_values).any(|key| is_meant(&key))
+    };
     let meant = all
         .iter()
-        .filter(|finding| finding.damage.iter().any(&is_meant))
+        .filter(|finding| finding.damage.iter().any(&is_meant) || has_meant_value(finding))
         .map(|finding| {
             let differences = finding
                 .differences

@@ -216,7 +216,7 @@ fn extents(outcome: &Outcome) -> BTreeMap<DamageKey, Extent<'_>> {
     }
     for difference in &outcome.differences {
         let mut own: BTreeMap<DamageKey, u32> = BTreeMap::new();
-        for (key, amount) in damage_in(outcome, difference) {
+        for (key, amount) in damage_in(outcome, difference, MAX_SEPARATE_VALUES) {
             *own.entry(key).or_default() += amount;
         }
         for (key, amount) in own {
@@ -259,7 +259,21 @@ pub(crate) fn damage_by_reasons(outcome: &Outcome) -> impl Iterator<Item = Damag
     })
 }
 
-fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)> {
+/// Returns the damage to each column of a test's records, both as a whole and for each of its JSON members.
+/// [`damage`] has only one of the two, but a scenario can name either.
+pub fn damage_to_values(outcome: &Outcome) -> impl Iterator<Item = DamageKey> {
+    let differences = outcome.differences.iter();
+    let changed = differences.filter(|one| can_have_damage(outcome) && !one.changes.is_empty());
+    let all = changed.flat_map(|one| [0, usize::MAX].map(|limit| damage_in(outcome, one, limit)));
+    all.flatten().map(|(key, _)| key)
+}
+
+/// A column with more than `max_separate` wrong values counts as a whole.
+fn damage_in(
+    outcome: &Outcome,
+    difference: &Difference,
+    max_separate: usize,
+) -> Vec<(DamageKey, u32)> {
     let key = |address: &str, kind| {
         // An address can contain a secret, and the accepted findings are committed.
         let state = Damaged::from(redactor().stable(address).into_owned());
@@ -281,7 +295,7 @@ fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)
     // Each value counts by itself, so that a known wrong status cannot hide a wrong balance.
     let mut all = Vec::new();
     for (column, changes) in difference.columns() {
-        if changes.len() > MAX_SEPARATE_VALUES {
+        if changes.len() > max_separate {
             let kinds: BTreeSet<Mark> = changes.iter().map(kind_of).collect();
             all.extend(kinds.into_iter().map(|kind| {
                 let own = changes.iter().filter(|change| kind_of(change) == kind);
@@ -514,6 +528,14 @@ mod tests {
         let small = with_lost_steps(MAX_SEPARATE_VALUES - 1);
         assert_eq!(damage(&small).len(), MAX_SEPARATE_VALUES + 1);
         let large = with_lost_steps(1000);
+        for outcome in [&small, &large] {
+            for state in ["runs.context", "runs.context.step7"] {
+                let mut keys = damage_to_values(outcome);
+                assert!(
+                    keys.any(|key| key.state.address() == Some(state) && key.kind == Mark::Lost)
+                );
+            }
+        }
         assert_eq!(large.differences[0].to_string().lines().count(), 4);
         let expected = [
             "lost runs.context: kill 1",
