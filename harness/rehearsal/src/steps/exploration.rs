@@ -79,14 +79,16 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::then(CHECKS[0])
             .doc(
                 "Checks that no test of the exploration does this damage to this state. The state \
-             is written as in `explore.ignore`.",
+             is written as in `explore.ignore`, so a table includes its columns. A missing or extra \
+             row is damage to the table, and not to a column.",
             )
             .example("Then \"partner/charges\" is never duplicated")
             .run(
                 async |world: &mut ScenarioWorld, state: String, damage: String| {
                     check_compared(world.explorer().results()?, &state)?;
+                    let is_inside = Damaged::from(state).scope();
                     let is_meant = |key: &DamageKey| {
-                        key.state.to_string() == state && DAMAGE.contains(&(&damage, key.kind))
+                        is_inside(&key.state) && DAMAGE.contains(&(&damage, key.kind))
                     };
                     check_findings(world.explorer(), is_meant)
                 },

@@ -15,7 +15,7 @@ use regex::Regex;
 use rehearsal_core::redact::redactor;
 use serde::Deserialize;
 
-use crate::compare::{Change, Difference, Direction, MAX_SEPARATE_VALUES, REPLIES};
+use crate::compare::{Change, Difference, Direction, MAX_SEPARATE_VALUES, REPLIES, compile};
 use crate::judge::classify::mark_of;
 use crate::model::fault_kind::{FaultClass, FaultKind};
 use crate::model::flow::{Flow, FlowCall};
@@ -58,6 +58,12 @@ impl Damaged {
             Self::State(address) => Some(address),
             Self::Reason(_) | Self::Reply(_) => None,
         }
+    }
+
+    /// Returns a test for this state and everything inside it, as in `explore.ignore`.
+    pub fn scope(&self) -> impl Fn(&Self) -> bool + use<> {
+        let pattern = compile(&self.to_string());
+        move |other| pattern.is_match(&other.to_string())
     }
 }
 
@@ -456,6 +462,16 @@ mod tests {
                  ..
              }| format!("{} {}: {trigger} {amount}", key.kind, key.state);
         windows.into_iter().map(describe).collect()
+    }
+
+    #[test]
+    fn a_scope_has_what_is_inside_its_state() {
+        let state = |text: &str| Damaged::from(text.to_owned());
+        let in_table = state("orders").scope();
+        assert!(in_table(&state("orders")) && in_table(&state("orders.data.total")));
+        assert!(!in_table(&state("orders_archive")));
+        let in_column = state("orders.data").scope();
+        assert!(!in_column(&state("orders")) && !in_column(&state("orders.status")));
     }
 
     #[test]
