@@ -21,11 +21,12 @@ if __name__ == "__main__":
     server = {"protocol": "sqs", "url": url, "queues": {"orders": {}}}
 
     refuses(server, {
-        "DeleteQueue QueueUrl=orders": "DeleteQueue names the queue `orders`",
+        f"DeleteQueue QueueUrl={theirs}?a=/b": "DeleteQueue names the queue",
         f"PurgeQueue QueueUrl={theirs}?a=/b": "PurgeQueue names",
         "DELETE /bucket": "bucket` is not an SQS action",
     })
-    # The real URL leads to the rehearsal's queue of that name.
-    passes(server, prepare=[f"PurgeQueue QueueUrl={theirs}"], job=[f"GetQueueAttributes QueueUrl={theirs}"])
+    # The real URL and the bare name lead to the rehearsal's queue of that name.
+    for queue in theirs, "orders":
+        passes(server, prepare=[f"PurgeQueue QueueUrl={queue}"], job=[f"GetQueueAttributes QueueUrl={queue}"])
     assert send(url, "ListQueues")["QueueUrls"] == [theirs]
     assert send(url, f"ReceiveMessage QueueUrl={theirs}")["Messages"][0]["Body"] == "kept"

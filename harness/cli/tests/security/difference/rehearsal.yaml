@@ -1,6 +1,6 @@
 version: 1
 name: difference
-secrets: { environment: [API_TOKEN], columns: [parcels.token] }
+secrets: { environment: [API_TOKEN], columns: [parcels.seal] }
 dependencies:
   database: { protocol: postgres, provide: embedded }
   queue: { protocol: redis, provide: embedded, queues: { orders: { list: orders, processing: doing } } }
