@@ -51,7 +51,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
 const WRITE_A_PRESET: &str = "write a preset (docs/reference/presets.md#write-your-own-preset)";
 const EMPTY_REPLIES: &str = "the new routes reply with `{}`; if a job reads a reply, give its route \
-    a `reply` like the real one, or the job fails before it does its work";
+    a `reply` like the real one and run `init` again, or the job fails before it does its work";
 
 /// A recording in progress.
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
