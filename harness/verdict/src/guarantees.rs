@@ -63,6 +63,8 @@ struct Tests<'a> {
     judged: Vec<&'a Outcome>,
     broken: Vec<&'a Outcome>,
     impossible: Vec<&'a Outcome>,
+    /// The kills that would break this guarantee if they were among its tests.
+    harmful_kills: Vec<&'a Outcome>,
     /// The number of tests that have not run, or have no verdict.
     open: usize,
 }
@@ -100,10 +102,19 @@ pub(crate) fn assess(
             judged: Vec::new(),
             broken: Vec::new(),
             impossible: Vec::new(),
+            harmful_kills: Vec::new(),
             open: 0,
         };
         for (_, index) in all.iter().filter(|(test, _)| checks(plan, test, guarantee)) {
             tests.add(index.map(|index| (&outcomes[index], breaks(index))));
+        }
+        if guarantee == Guarantee::Shutdown {
+            let kills = outcomes.iter().enumerate().filter(|(index, outcome)| {
+                outcome.test.fault == FaultKind::Kill
+                    && outcome.test.then.is_none()
+                    && is_broken(guarantee, outcome, breaks(*index))
+            });
+            tests.harmful_kills = kills.map(|(_, outcome)| outcome).collect();
         }
         tests.report()
     };
@@ -122,6 +133,17 @@ fn checks(plan: &TestPlan, test: &TestCase, guarantee: Guarantee) -> bool {
         .and_then(|position| effects.get(position.checked_sub(1)?));
     FaultKind::needed_by(guarantee).contains(&test.fault)
         && latest.is_some_and(|call| call.kind.is_request())
+}
+
+/// Returns whether `outcome` breaks `guarantee`. `is_harmful` tells whether its damage is more than harmless.
+fn is_broken(guarantee: Guarantee, outcome: &Outcome, is_harmful: bool) -> bool {
+    let has_repeat = outcome.differences.iter().any(is_repeated_request);
+    match guarantee {
+        Guarantee::UnknownOutcome => has_repeat,
+        // Unlike after a crash, the worker could have finished its job.
+        Guarantee::Shutdown => is_harmful || has_repeat,
+        _ => is_harmful,
+    }
 }
 
 fn is_repeated_request(difference: &Difference) -> bool {
@@ -177,14 +199,8 @@ impl<'a> Tests<'a> {
                 if outcome.mark == Mark::Survived || outcome.mark.is_failure() =>
             {
                 self.judged.push(outcome);
-                let has_repeat = outcome.differences.iter().any(is_repeated_request);
-                let is_broken = match self.guarantee {
-                    Guarantee::UnknownOutcome => has_repeat,
-                    // Unlike after a crash, the worker could have finished its job.
-                    Guarantee::Shutdown => breaks || has_repeat,
-                    _ => breaks,
-                };
-                self.broken.extend(is_broken.then_some(outcome));
+                self.broken
+                    .extend(is_broken(self.guarantee, outcome, breaks).then_some(outcome));
             }
             _ => self.open += 1,
         }
@@ -236,6 +252,10 @@ impl<'a> Tests<'a> {
             || !plan.coverage.jobs.postponed().is_empty()
         {
             Some("some jobs were not observed".to_owned())
+        } else if let Some(process) = self.stops_like_a_crash() {
+            Some(format!(
+                "`{process}` abandons its job, and a crash does damage; add `--fault terminate`"
+            ))
         } else if let Some(outcome) = impossible.find(|outcome| outcome.test.fault.is_system_wide())
         {
             outcome
@@ -252,6 +272,18 @@ impl<'a> Tests<'a> {
             (needs_others && !has_others)
                 .then(|| "tested with no good message beside the bad one".to_owned())
         }
+    }
+
+    /// Returns a process that exits in the middle of a job, and that a kill has shown to be unsafe there. One
+    /// SIGTERM that it survives says nothing about its other calls.
+    fn stops_like_a_crash(&self) -> Option<&'a str> {
+        let abandoning = self.judged.iter().filter(|one| one.has_abandoned_job);
+        let mut processes = abandoning.map(|outcome| outcome.test.site.owner());
+        let found = processes.find(|process| {
+            let mut kills = self.harmful_kills.iter();
+            kills.any(|kill| kill.test.site.owner() == *process)
+        });
+        found.filter(|_| !self.has_asked_for(FaultKind::Terminate))
     }
 
     /// Says why no test has a verdict.

@@ -71,14 +71,15 @@ impl Injector for Terminate {
         &self,
         phase: &FaultPhase<'_>,
         triggered: &Triggered<'_>,
-        _injected: &mut Injected,
+        injected: &mut Injected,
     ) -> Completed {
         let process = &triggered.hit.incarnation;
         let rehearsal = phase.deployment.rehearsal();
         let hold = shutdown_hold(rehearsal.manifest(), &process.role);
         let has_exited = || !rehearsal.incarnations().contains(process);
+        injected.has_abandoned_job = wait_until(MIN_PAUSE, has_exited).await;
         // A process that does not exit at once is waiting for its held call.
-        if !wait_until(MIN_PAUSE, has_exited).await {
+        if !injected.has_abandoned_job {
             phase.slot.release();
             wait_until(hold.saturating_sub(MIN_PAUSE), has_exited).await;
         }

@@ -96,6 +96,7 @@ pub fn of_judgment(
         fates: result.fates,
         hits: result.hits,
         outlasted: result.outlasted,
+        has_abandoned_job: result.has_abandoned_job,
         notes,
         follow_up: result.follow_up,
         recovery: result.recovery.filter(|_| has_passed),

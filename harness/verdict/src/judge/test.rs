@@ -53,6 +53,7 @@ pub(super) fn available<T>(result: Result<T, Unavailable>) -> Result<Result<T, J
 
 /// The result of one run of a test.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Judgment {
     pub assessment: Assessment,
     pub(crate) comparison: Comparison,
@@ -69,6 +70,7 @@ pub struct Judgment {
     pub(crate) fates: Vec<Option<Fate>>,
     pub(crate) hits: usize,
     pub(crate) outlasted: Option<Duration>,
+    pub(crate) has_abandoned_job: bool,
     pub(crate) follow_up: Option<FollowUp>,
     pub(crate) second_chance: Option<SecondChance>,
     /// The time from the first fault to the end of the work.
@@ -667,6 +669,7 @@ impl<'a> Judge<'a> {
         let hits = recovered.settled.circumstances.hit_counts.first();
         result.hits = hits.copied().unwrap_or_default();
         result.outlasted = observed.injected.outlasted;
+        result.has_abandoned_job = observed.injected.has_abandoned_job;
         if let Some([first, second]) = &observed.changed_keys
             && result.comparison.has_request(DifferenceKind::Duplicate)
         {

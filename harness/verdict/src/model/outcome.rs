@@ -36,6 +36,9 @@ pub struct Outcome {
     /// The time from the start of an outage until the system set a message aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outlasted: Option<Duration>,
+    /// Whether a process exited after SIGTERM without waiting for its call.
+    #[serde(skip)]
+    pub has_abandoned_job: bool,
     /// Facts that limit what a pass means, but do not fail the test.
     pub notes: Vec<String>,
     /// The result of the follow-up message, if the test called for one.
@@ -305,6 +308,7 @@ impl Outcome {
             fates: Vec::new(),
             hits: 0,
             outlasted: None,
+            has_abandoned_job: false,
             notes: Vec::new(),
             follow_up: None,
             second_chance: None,

@@ -194,6 +194,9 @@ pub struct Injected {
     /// another hit of the fault.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_expired_twice: bool,
+    /// Whether a process exited after SIGTERM without waiting for its call.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_abandoned_job: bool,
 }
 
 /// The evidence that a crash loop has no end.
