@@ -259,7 +259,7 @@ impl Lease for Database {
         Box::pin(async {
             self.watcher.forget_rows().await;
             // A process may remember an ID, so no sequence is turned back.
-            let reset = self.state.reset_counters().await;
+            let reset = self.state.start_next_test().await;
             reset.map_err(|error| describe_error(&error))
         })
     }

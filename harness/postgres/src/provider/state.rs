@@ -567,6 +567,17 @@ impl StateReader {
         Ok(())
     }
 
+    /// Like [`Self::reset_counters`], but later snapshots still show an ID generator that was set back. That
+    /// rules out another test, in which the same `setval` would leave no trace.
+    pub(super) async fn start_next_test(&self) -> sqlx::Result<()> {
+        let start = self.advanced().clone();
+        self.reset_counters().await?;
+        if let (Some(start), Some(counters)) = (start, &mut *self.advanced()) {
+            Arc::make_mut(counters).keep_starts_of_set_back(&start);
+        }
+        Ok(())
+    }
+
     fn advanced(&self) -> MutexGuard<'_, Option<Arc<Counters>>> {
         self.advanced.lock().unwrap_or_else(PoisonError::into_inner)
     }

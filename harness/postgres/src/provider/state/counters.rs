@@ -101,6 +101,16 @@ impl Counters {
         })
     }
 
+    /// Gives each ID generator that was set back since `start` its position in `start`.
+    pub(super) fn keep_starts_of_set_back(&mut self, start: &Self) {
+        for (key, generator) in &mut self.generators {
+            let earlier = start.generators.get(key);
+            if let Some(earlier) = earlier.filter(|earlier| generator.is_set_back(earlier)) {
+                generator.clone_from(earlier);
+            }
+        }
+    }
+
     /// Returns an object for each ID generator that is behind the IDs in `tables`, or that was set
     /// back since `start`. The harness moves sequences forward, so a `setval` that follows an
     /// import usually sets them back.
