@@ -17,9 +17,22 @@ use crate::summary::counts;
 const FIVE_MESSAGES: &str = "features/quarantine/five-messages.feature";
 const BUILD_STEP: &str = "build:\n  - cargo build --quiet --bin document-service\n";
 
+/// Returns a Cargo command without the variables that describe this test's package. The build script of `ring`
+/// watches them, so they would make the next build start again from that crate.
+fn cargo_command() -> Command {
+    let mut command = Command::new(env!("CARGO"));
+    let prefixes = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
+    for (name, _) in std::env::vars() {
+        if prefixes.iter().any(|prefix| name.starts_with(prefix)) {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// Returns a Cargo command that builds the service.
 fn cargo_build() -> Command {
-    let mut command = Command::new(env!("CARGO"));
+    let mut command = cargo_command();
     command
         .args(["build", "--quiet", "--bin", "document-service"])
         .current_dir(repository());
@@ -162,7 +175,7 @@ fn copy_builds_by_itself() {
     let start = workspace.find("[profile.dev]").unwrap();
     fs::write(&profiles, &workspace[start..]).unwrap();
     let cargo = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO"))
+        let output = cargo_command()
             .args(arguments)
             .args(["--quiet", "--locked", "--config"])
             .arg(&profiles)
