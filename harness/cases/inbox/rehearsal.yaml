@@ -2,7 +2,7 @@ version: 1
 name: inbox
 dependencies:
   database: { protocol: postgres, provide: embedded }
-  queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
+  queue: { protocol: sqs, provide: embedded, queues: { orders: { dead_letter: { queue: dead, max_receives: 15 } }, dead: {} } }
 prepare: [{ command: [python3, app.py, migrate], environment: { DATABASE_URL: "${database.url}" } }]
 processes:
   worker:
