@@ -11,6 +11,8 @@ cp worker.py jobs.py "$root"
 {
     ldd /usr/bin/python3 /usr/lib/python3.*/lib-dynload/*.so | grep -o '\s/[^ ]*' | tr -d ' \t' | sort -u
     printf '%s\n' /usr/bin/python3 /usr/lib/python3.*
+    # The clock library of a release is linked for an older glibc, and needs these parts of it.
+    printf '%s\n' /lib/*-linux-gnu/libdl.so.2 /lib/*-linux-gnu/libpthread.so.0
 } | xargs cp -RL --parents --target-directory "$root"
 if [ -n "${FOREIGN-}" ]; then
     cp /usr/bin/false "$root"
