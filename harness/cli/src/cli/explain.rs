@@ -1,4 +1,4 @@
-//! `rehearse explain`: prints the reference page for a shape, a rule or a diagnostic.
+//! `rehearse explain`: prints the reference page for a guarantee, a shape, a rule or a diagnostic.
 //!
 //! The entries of `reference` are symlinks into `docs`, so that `cargo package` includes the pages.
 
@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 
 use clap::Args;
 use rehearsal_run::Exit;
+use rehearsal_verdict::Guarantee;
 
 use super::{CommandError, Console, help};
 
@@ -77,9 +78,12 @@ const RULES: &[Page] = pages!["rules":
 
 const DIAGNOSTICS: &str = include_str!("../../reference/rules/diagnostics.md");
 
+/// All guarantees share this page.
+const GUARANTEES: &str = include_str!("../../reference/guarantees.md");
+
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExplainArguments {
-    /// ID of a shape, rule or diagnostic, such as `message-lost` [default: list all IDs]
+    /// ID of a guarantee, shape, rule or diagnostic, such as `message-lost` [default: list all IDs]
     #[arg(value_name = "ID")]
     id: Option<String>,
 }
@@ -116,10 +120,15 @@ pub(super) fn explain(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let text = match &arguments.id {
+        Some(id) if guarantees().contains(&id.as_str()) => GUARANTEES.to_owned(),
         Some(id) => format!("# {id}\n\n{}\n", find(id)?.body()),
         None => list(),
     };
     help::write(console, text.as_bytes())
+}
+
+fn guarantees() -> [&'static str; Guarantee::ALL.len()] {
+    Guarantee::ALL.map(Guarantee::name)
 }
 
 fn diagnostics() -> impl Iterator<Item = Page> {
@@ -147,13 +156,13 @@ fn find(id: &str) -> Result<Page, CommandError> {
 fn nearest_id(input: &str) -> &'static str {
     let input = input.to_lowercase().replace('_', "-");
     let rank = |id: &&str| (!id.contains(&input), strsim::osa_distance(id, &input));
-    let ids = pages().map(|page| page.id);
+    let ids = pages().map(|page| page.id).chain(guarantees());
     ids.min_by_key(rank).unwrap_or_default()
 }
 
 fn list() -> String {
     let width = pages().map(|page| page.id.len()).max().unwrap_or(0);
-    let mut text = String::new();
+    let mut text = format!("Guarantees: {}\n\n", guarantees().join(", "));
     for (heading, group) in [
         ("Shapes of findings", SHAPES.to_vec()),
         ("Rules", RULES.to_vec()),

@@ -130,7 +130,7 @@ enum Command {
     /// Show the timeline of a scenario
     #[command(after_long_help = examples::SHOW)]
     Show(show::ShowArguments),
-    /// Explain a rule, a diagnostic or the shape of a bug, and suggest a fix
+    /// Explain a guarantee, a rule, a diagnostic or the shape of a bug, and suggest a fix
     #[command(after_long_help = examples::EXPLAIN)]
     Explain(explain::ExplainArguments),
     /// Remove processes, containers and files left by earlier runs

@@ -5,6 +5,7 @@ use std::process::Command;
 use rehearsal_checker::check::{FindingKind, Rule};
 use rehearsal_manifest::presets::Shape;
 use rehearsal_run::explain_hints;
+use rehearsal_verdict::Guarantee;
 
 /// Returns the exit code, stdout and stderr.
 fn explain(id: Option<&str>) -> (Option<i32>, String, String) {
@@ -41,6 +42,17 @@ fn every_id_has_a_page() {
 }
 
 #[test]
+fn every_guarantee_is_listed_and_explained() {
+    let (_, list, _) = explain(None);
+    for name in Guarantee::ALL.map(Guarantee::name) {
+        assert!(list.lines().next().unwrap().contains(name), "{list}");
+        let (code, page, error) = explain(Some(name));
+        assert_eq!(code, Some(0), "{name}: {error}");
+        assert!(page.contains(&format!("| `{name}` |")), "{page}");
+    }
+}
+
+#[test]
 fn lists_every_id_with_a_summary() {
     let (code, list, _) = explain(None);
     assert_eq!(code, Some(0));
@@ -58,6 +70,7 @@ fn unknown_id_suggests_the_nearest() {
     for (written, id) in [
         ("mesage-lost", "message-lost"),
         ("MESSAGE_LOST", "message-lost"),
+        ("bad_among_good", "bad-among-good"),
         ("skew", "write-skew"),
     ] {
         let (code, page, error) = explain(Some(written));
