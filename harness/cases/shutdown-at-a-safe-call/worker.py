@@ -14,6 +14,8 @@ if sys.argv[1:] == ["migrate"]:
 stopping = threading.Event()
 if os.environ["VARIANT"] == "fixed":
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
+elif os.environ["VARIANT"] == "deadline":
+    signal.signal(signal.SIGTERM, lambda *_: threading.Timer(1, os._exit, [0]).start())
 orders, parcels = Queue(os.environ["ORDERS"]), database()
 for receipt, order in orders.receive():
     orders.delete(receipt)

@@ -77,12 +77,13 @@ impl Injector for Terminate {
         let rehearsal = phase.deployment.rehearsal();
         let hold = shutdown_hold(rehearsal.manifest(), &process.role);
         let has_exited = || !rehearsal.incarnations().contains(process);
-        injected.has_abandoned_job = wait_until(MIN_PAUSE, has_exited).await;
-        // A process that does not exit at once is waiting for its held call.
-        if !injected.has_abandoned_job {
+        // A process that does not exit at once is waiting for its held call, or for a timer.
+        if !wait_until(MIN_PAUSE, has_exited).await {
             phase.slot.release();
             wait_until(hold.saturating_sub(MIN_PAUSE), has_exited).await;
         }
+        injected.has_abandoned_job =
+            has_exited() && phase.deployment.now() - triggered.hit.at < hold;
         kill_if_slow_to_exit(phase.deployment, process).await?;
         Ok(None)
     }
