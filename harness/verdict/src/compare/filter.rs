@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::files::FileBookkeeping;
 use super::item::{Item, Period, State, StoreId, prepared_rows, subtract, text, without_generated};
 use super::pattern::{Pattern, skeleton};
+use super::startup::StartupRecords;
 
 /// Selects the items and leaves to compare.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +31,7 @@ pub(crate) struct Filter {
     idle: Vec<Item>,
     /// The rows from `prepare` that any control run changes.
     prepared: Vec<Item>,
+    startup: StartupRecords,
 }
 
 #[derive(Clone, Debug)]
@@ -73,6 +75,7 @@ impl Filter {
         let mut filter = Self {
             ignored: ignore.iter().map(|entry| compile(entry)).collect(),
             files,
+            startup: StartupRecords::new(&idle[0], worked),
             ..Self::default()
         };
         let mut transient = Vec::new();
@@ -137,10 +140,16 @@ impl Filter {
     /// Returns the items that `state` has gained and those that it has lost, compared with an idle
     /// system. A changed record is in both lists.
     pub(super) fn changes(&self, state: &State) -> [Vec<Item>; 2] {
-        let items = self.apply(&state.items_with(&self.prepared), &state.period);
+        let apply = |items: &[Item]| self.apply(items, &state.period);
+        let items = apply(&state.items_with(&self.prepared));
+        let mut gained = subtract(&items, &self.idle);
         let mut lost = subtract(&self.idle, &items);
-        lost.extend(self.apply(&subtract(&state.removed, &self.prepared), &state.period));
-        [subtract(&items, &self.idle), lost]
+        for (usual, own) in self.startup.renamed(state) {
+            gained.retain(|item| identity(item) != identity(own));
+            lost.retain(|item| identity(item) != *usual);
+        }
+        lost.extend(apply(&subtract(&state.removed, &self.prepared)));
+        [gained, lost]
     }
 
     /// Returns the addresses of the records that differ between two states of one run, with `*` in place of IDs.
@@ -357,7 +366,7 @@ pub(crate) fn compile(entry: &str) -> Regex {
 }
 
 /// Returns the item with only its identifying leaves.
-fn identity(item: &Item) -> Item {
+pub(super) fn identity(item: &Item) -> Item {
     let key = item.store.key.iter();
     let leaves = key.filter_map(|name| Some((name.clone(), item.leaves.get(name)?.clone())));
     Item {

@@ -17,6 +17,7 @@ mod filter;
 mod headers;
 mod item;
 mod pattern;
+mod startup;
 
 pub(crate) use self::blend::{Deviation, DeviationKind, References};
 #[cfg(test)]

@@ -648,3 +648,38 @@ fn logs_and_temporary_files_are_not_damage_but_results_are() {
         );
     }
 }
+
+/// Returns the kinds of differences of a test whose `timers` were `initial` before its message and are `last` after
+/// it. An idle system has the timer `a1`, and the fault-free runs end with `usual`.
+fn timer_differences(usual: &[&str], initial: &[&str], last: &[&str]) -> Vec<DifferenceKind> {
+    let tables = |ids: &[&str]| {
+        let rows: Vec<Value> = ids.iter().map(|id| json!({"id": id})).collect();
+        json!({"timers": rows})
+    };
+    let expected = expect_with(&[], &[tables(&["a1"])], &[tables(usual), tables(usual)]);
+    let actual = state(&tables(last)).since(&state(&tables(initial)));
+    let differences = expected.compare(&actual).differences;
+    differences.iter().map(|one| one.kind).collect()
+}
+
+#[test]
+fn a_later_start_may_give_a_record_another_key() {
+    assert_eq!(timer_differences(&["a1"], &["b2"], &["b2"]), []);
+}
+
+#[test]
+fn a_record_with_another_key_can_still_be_damaged() {
+    use DifferenceKind::{Missing, Unexpected};
+    assert_eq!(timer_differences(&["a1"], &["b2"], &[]), [Missing]);
+    assert_eq!(
+        timer_differences(&["a1"], &["b2"], &["b2", "c3"]),
+        [Unexpected]
+    );
+    // The fault has replaced the record.
+    assert_eq!(
+        timer_differences(&["a1"], &["a1"], &["b2"]),
+        [Missing, Unexpected]
+    );
+    // The job should have removed it.
+    assert_eq!(timer_differences(&[], &["b2"], &["b2"]), [Unexpected]);
+}
