@@ -40,6 +40,8 @@ pub(crate) struct Step {
     pub(crate) is_from_child: bool,
     /// Whether the process had a queue message that it had not deleted or released.
     pub(crate) holds_message: bool,
+    /// Whether the point's call received a queue message.
+    is_delivery: bool,
     /// Whether the reply also occurs at every start of the process.
     pub(crate) is_startup_reply: bool,
     /// Whether the point came well before the reply to the request. See [`Trace::mark_request`].
@@ -301,14 +303,15 @@ impl Trace {
         self.steps.iter().any(|step| step.point == *point)
     }
 
-    /// Returns whether the work can be done without reaching `point`, because its call is a read.
+    /// Returns whether the work can be done without reaching `point`, because its call is a read or a delivery.
     /// For example, a sweeper reads a job only if it runs while the job is in flight.
     pub(crate) fn is_optional(&self, point: &CrashPoint) -> bool {
         let step = self.steps.iter().find(|step| step.point == *point);
-        step.is_some_and(|step| !step.is_durable)
+        step.is_some_and(|step| !step.is_durable || step.is_delivery)
     }
 
-    /// Returns whether the runs behind this trace made every call of `other`.
+    /// Returns whether the runs behind this trace made every call of `other`. One delivery may replace another,
+    /// because the timing can decide whether a poll or a blocking read gets a job (`streaq-polls-often`).
     pub(crate) fn covers(&self, other: &Self) -> bool {
         let known = || {
             self.steps
@@ -316,9 +319,16 @@ impl Trace {
                 .map(|step| &step.point)
                 .chain(&self.irregular)
         };
-        let mut points = other.steps.iter().map(|step| &step.point);
-        points
-            .all(|new| known().any(|point| point.process == new.process && point.call == new.call))
+        let is_known = |new: &CrashPoint| {
+            known().any(|point| point.process == new.process && point.call == new.call)
+        };
+        let lacks_delivery = |role: &RoleName| {
+            let mut deliveries = self.steps.iter().filter(|step| step.is_delivery);
+            deliveries.any(|step| step.point.process == *role && !other.contains(&step.point))
+        };
+        other.steps.iter().all(|new| {
+            is_known(&new.point) || new.is_delivery && lacks_delivery(&new.point.process)
+        })
     }
 
     /// Returns the groups of equivalent points of `role`. The first point of a group is tested.
@@ -387,6 +397,7 @@ impl Progress {
             is_in_transaction: answered.is_in_transaction,
             is_from_child: answered.is_from_child,
             holds_message: self.held_messages > 0,
+            is_delivery: answered.received > 0,
             is_startup_reply: routine.is_startup_reply(answered),
             is_before_reply: false,
             follows,

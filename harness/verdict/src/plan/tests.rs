@@ -307,6 +307,25 @@ fn missed_point_is_replaced_only_if_a_read_was_skipped() {
 }
 
 #[test]
+fn missed_delivery_is_replaced_if_another_call_has_brought_the_job() {
+    let planned = trace(&job());
+    let kill = request(&[FaultKind::Kill]);
+    let plan = plan_with(&kill, "", &routine(), traces(&job()));
+    let test = &plan.tests[0];
+    let other_call = |received| AnsweredCall {
+        received,
+        call: call("BLOCK", 200).call,
+        ..receive(200)
+    };
+    let replacement = |first| {
+        let made = trace(&[&[first], &job()[1..]].concat());
+        substitute(test, &planned, &made).map(|point| point.call.to_string())
+    };
+    assert_eq!(replacement(other_call(1)).as_deref(), Some("read"));
+    assert_eq!(replacement(other_call(0)), None);
+}
+
+#[test]
 fn pairs_start_with_the_calls_that_only_recovery_makes() {
     let request = request(&[FaultKind::Rejected, FaultKind::Paused]);
     let scope = Scope {
