@@ -13,7 +13,7 @@ use rehearsal_verdict::judge::advice;
 use rehearsal_verdict::judge::standing::Standing;
 use rehearsal_verdict::judge::test::{Course, Judge};
 use rehearsal_verdict::recording::test::{Circumstances, Settled, Wait};
-use rehearsal_verdict::timing::finish::{Memory, Next, Unfinished, WaitEnd};
+use rehearsal_verdict::timing::finish::{Memory, Next, Unfinished, WaitEnd, is_only_delayed};
 use rehearsal_verdict::timing::horizon::Age;
 
 use crate::run::leases::{end_stale_leases, skip_visibility_timeouts};
@@ -183,6 +183,7 @@ impl<'a> Watcher<'a, '_> {
                 are_all_restarted: deployment.activity(|activity| activity.are_all_restarted()),
                 // With several messages, the order of the times varies even without a fault.
                 may_act_on_order: workload.load.messages == 1 && deployment.routine().has_timers(),
+                has_delayed_message: pending.iter().any(is_only_delayed),
             };
             let wait = workload.pace.remaining_wait(&comparison, memory);
             final_state = wait.is_some_and(|wait| quiet >= wait).then_some(state);

@@ -195,6 +195,7 @@ pub enum Next {
 
 /// The facts besides the state that decide whether a system can still change that state.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Memory {
     /// Whether no process can have a late effect of the fault in its memory.
     pub is_forgotten: bool,
@@ -202,6 +203,9 @@ pub struct Memory {
     pub are_all_restarted: bool,
     /// Whether a periodic task can act on times that are in an unusual order.
     pub may_act_on_order: bool,
+    /// Whether a queue has a message that is not due yet. If a fault-free run leaves one too, it does not count as
+    /// pending work, although it may be a retry (`bullmq-job-scheduler`).
+    pub has_delayed_message: bool,
 }
 
 impl Pace {
@@ -265,7 +269,7 @@ impl Pace {
                 return None;
             }
             memory.is_forgotten && comparison.notes.is_empty()
-        } else if comparison.is_untouched {
+        } else if comparison.is_untouched && !memory.has_delayed_message {
             // No trace of the work is left, except perhaps in the memory of an older process.
             memory.is_forgotten && memory.are_all_restarted
         } else {
@@ -298,6 +302,7 @@ mod tests {
         is_forgotten: true,
         are_all_restarted: true,
         may_act_on_order: false,
+        has_delayed_message: false,
     };
 
     /// Checks a limit of 10 s once a second. Returns the second in which it passed, and whether the
@@ -416,6 +421,21 @@ mod tests {
             ..FORGOTTEN
         };
         assert_eq!(PACE.remaining_wait(&lost, with_survivor), OBSERVED);
+    }
+
+    #[test]
+    fn loss_without_a_trace_is_open_while_a_message_is_delayed() {
+        let lost = Comparison {
+            is_untouched: true,
+            ..comparison(&[Missing])
+        };
+        let delayed = Memory {
+            has_delayed_message: true,
+            ..FORGOTTEN
+        };
+        assert_eq!(PACE.remaining_wait(&lost, delayed), None);
+        let correct = Comparison::default();
+        assert_eq!(PACE.remaining_wait(&correct, delayed), AT_ONCE);
     }
 
     #[test]
