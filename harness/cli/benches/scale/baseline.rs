@@ -63,6 +63,11 @@ pub(crate) async fn measure(program: &Path, load: Load, proxied: bool) -> Option
         ("POLL_INTERVAL", "50ms".to_owned()),
         ("CONCURRENCY", concurrency.to_string()),
         ("WAIT_TIME", "1s".to_owned()),
+        // Without these, the AWS SDK would search the machine for real ones.
+        ("AWS_REGION", "us-east-1".to_owned()),
+        ("AWS_ACCESS_KEY_ID", "benchmark".to_owned()),
+        ("AWS_SECRET_ACCESS_KEY", "benchmark".to_owned()),
+        ("AWS_EC2_METADATA_DISABLED", "true".to_owned()),
     ];
     let start = |role| {
         let mut command = Command::new(program);
