@@ -114,6 +114,8 @@ pub struct Comparison {
     pub(crate) notes: Vec<Difference>,
     /// The temporary files that only the test has left. A killed process cannot remove its own.
     pub(crate) litter: BTreeSet<String>,
+    /// The records that the test's start has written under other keys.
+    pub(crate) renamed: BTreeSet<String>,
     /// Whether the test has a record that neither an idle system nor a fault-free run has. Such a
     /// record may be work that the system has yet to do.
     pub(crate) has_leftovers: bool,
@@ -293,6 +295,7 @@ impl Expected {
             differences,
             notes,
             litter,
+            renamed: self.filter.renamed(actual),
             is_reordered: matching.is_reordered(period),
             has_leftovers: !leftovers.is_empty(),
             is_untouched: !has_changed && extra_keys.is_empty(),

@@ -152,6 +152,13 @@ impl Filter {
         [gained, lost]
     }
 
+    /// Returns the addresses of the startup records that `state` has under other keys than the control runs.
+    pub(super) fn renamed(&self, state: &State) -> BTreeSet<String> {
+        let records = self.startup.renamed(state).into_iter();
+        let addresses = records.map(|(_, own)| skeleton_address(&own.address(), &own.store));
+        addresses.filter(|address| !self.ignores(address)).collect()
+    }
+
     /// Returns the addresses of the records that differ between two states of one run, with `*` in place of IDs.
     pub(crate) fn changed_between(
         &self,

@@ -668,6 +668,19 @@ fn a_later_start_may_give_a_record_another_key() {
 }
 
 #[test]
+fn a_record_with_another_key_is_named_and_must_still_be_updated() {
+    let timer = |id: &str, runs: u32| json!({"timers": [{"id": id, "runs": runs}]});
+    let later = state(&timer("b2", 0)).since(&state(&timer("b2", 0)));
+    let compare = |runs| {
+        let usual = [timer("a1", runs), timer("a1", runs)];
+        expect_with(&[], &[timer("a1", 0)], &usual).compare(&later)
+    };
+    assert_eq!(Vec::from_iter(compare(0).renamed), ["timers"]);
+    assert!(compare(0).differences.is_empty());
+    assert!(!compare(1).differences.is_empty());
+}
+
+#[test]
 fn a_record_with_another_key_can_still_be_damaged() {
     use DifferenceKind::{Missing, Unexpected};
     assert_eq!(timer_differences(&["a1"], &["b2"], &[]), [Missing]);

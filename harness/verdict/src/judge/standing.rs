@@ -191,7 +191,9 @@ impl<'a> Standing<'a> {
         let mut all = self.workload.compare(&self.settled.state);
         // `apply` below drops the repeats too, so this uses a copy. Each is allowed only once.
         let has_repeat = drop_repeats(&mut all.clone(), &self.allowances.repeats);
-        let litter = &self.compare().litter;
+        let Comparison {
+            litter, renamed, ..
+        } = self.compare();
         let set_aside = self
             .allowances
             .set_aside
@@ -199,6 +201,7 @@ impl<'a> Standing<'a> {
             .filter(|_| self.allowances.excuses_set_aside);
         let notes = [
             (!litter.is_empty()).then(|| format!("temporary files are left: {}", short_list(litter))),
+            (!renamed.is_empty()).then(|| format!("a later start has written these records under other keys: {}", short_list(renamed))),
             list(&self.compare().notes).map(|keys| format!("keys that expire differ: {keys}")),
             set_aside.map(|set_aside| format!("{}, so its own work was only checked for duplicates", set_aside.place)),
             has_repeat.then(|| "a request was repeated, which `delivery: at-least-once` allows".to_owned()),
