@@ -19,6 +19,7 @@ pub mod retry;
 pub(crate) mod retry_traces;
 mod second_chance;
 mod sending;
+mod shutdown;
 pub mod standing;
 pub mod test;
 pub mod warm;

@@ -19,6 +19,7 @@ use crate::judge::doomed::excuse_missing_terminal_state;
 use crate::judge::fates;
 use crate::judge::miss::{self, Miss};
 use crate::judge::second_chance::{self, Schedule};
+use crate::judge::shutdown::has_skipped_effect;
 use crate::judge::standing::Standing;
 use crate::model::error::JudgeError;
 use crate::model::fate::Fate;
@@ -311,6 +312,7 @@ impl<'a> Judge<'a> {
             };
             run.miss()
         });
+        result.has_abandoned_job = self.has_abandoned_job(observed, calls);
         if self.has_not_resumed(observed, calls) {
             let text = "after the outage, the work of a new message never began";
             result
@@ -669,7 +671,6 @@ impl<'a> Judge<'a> {
         let hits = recovered.settled.circumstances.hit_counts.first();
         result.hits = hits.copied().unwrap_or_default();
         result.outlasted = observed.injected.outlasted;
-        result.has_abandoned_job = observed.injected.has_abandoned_job;
         if let Some([first, second]) = &observed.changed_keys
             && result.comparison.has_request(DifferenceKind::Duplicate)
         {
@@ -679,6 +680,15 @@ impl<'a> Judge<'a> {
                 .assessment
                 .add(Mark::Duplicated, ReasonId::KeyChanged, text);
         }
+    }
+
+    /// Returns whether the test is a shutdown whose worker has exited in the middle of its job.
+    fn has_abandoned_job(&self, observed: &Observed, calls: &[AnsweredCall]) -> bool {
+        let test = self.test.filter(|test| test.fault == FaultKind::Shutdown);
+        observed.injected.has_abandoned_job
+            || test
+                .zip(observed.hits.iter().flatten().next())
+                .is_some_and(|(test, hit)| has_skipped_effect(self.flow, test, hit, calls))
     }
 
     /// Returns whether the test is an outage after which a worker has ignored a new message.
