@@ -8,6 +8,7 @@ use rehearsal_core::ids::{DependencyName, FaultId};
 use rehearsal_engine::fault::{CallFilter, Effect, Fault, MessageFilter, Point, Times};
 use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_manifest::protocol::Protocol;
+use rehearsal_verdict::judge::retry::MAX_ATTEMPTS;
 use rehearsal_verdict::model::point::TestCase;
 use rehearsal_verdict::recording::shortfall::Shortfall;
 use rehearsal_verdict::recording::test::Injected;
@@ -154,11 +155,39 @@ async fn pass_downtime(
         if deployment.waits_in_real_time() && waited > limits.observe {
             return Some(Shortfall::NoClock(length));
         }
-        if waited > limits.idle * 2u32.pow(phase.persistence.shortfalls) {
+        let share = length.div_duration_f64(downtime);
+        if is_too_slow(waited, share, limits.idle, phase.persistence.shortfalls) {
             return Some(Shortfall::CutShort(length));
         }
         deployment.pass(DOWNTIME_SLICE).await;
         look(deployment.now() - began).await;
     }
     None
+}
+
+/// Returns whether to give up a downtime, a `share` of which has passed in the real time `waited`.
+///
+/// A downtime goes on while it can still end in the time of the last attempt, which would only start it again.
+/// librdkafka needs that, because the clock stops at each of the 20 connections that it tries in a second.
+fn is_too_slow(waited: Duration, share: f64, idle: Duration, shortfalls: u32) -> bool {
+    let limit = |shortfalls| idle * 2u32.pow(shortfalls);
+    waited > limit(shortfalls) && waited > limit(MAX_ATTEMPTS - 1).mul_f64(share)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_downtime_goes_on_only_if_a_repeat_could_end_it() {
+        let is_given_up = |seconds, share, shortfalls| {
+            let [waited, idle] = [seconds, 20].map(Duration::from_secs);
+            is_too_slow(waited, share, idle, shortfalls)
+        };
+        assert!(!is_given_up(19, 0.0, 0));
+        assert!(!is_given_up(21, 0.5, 0));
+        assert!(is_given_up(21, 0.1, 0));
+        assert!(!is_given_up(21, 0.1, 1));
+        assert!(is_given_up(81, 0.99, 0));
+    }
 }

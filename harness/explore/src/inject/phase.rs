@@ -24,7 +24,7 @@ const FIRST_FAULT: FaultId = FaultId(1);
 /// What the earlier attempts at a test have shown about the way to its fault.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Persistence {
-    /// The number of attempts whose fault fell short. Each doubles the real time that a downtime may take.
+    /// The number of attempts whose fault fell short. Each doubles the real time that a slow downtime gets.
     pub(crate) shortfalls: u32,
     /// Whether the held process has timed out in a race.
     pub(crate) shortens_hold: bool,

@@ -11,7 +11,7 @@ use crate::recording::test::TestRun;
 
 /// How often a test runs if its fault does not take effect. The second attempt may use an
 /// equivalent point, and the third allows for bad luck with a call that depends on timing.
-const MAX_ATTEMPTS: u32 = 3;
+pub const MAX_ATTEMPTS: u32 = 3;
 
 /// A reason to run a test again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
