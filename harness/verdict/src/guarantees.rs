@@ -341,7 +341,7 @@ impl<'a> Tests<'a> {
         let with_victim = broken().find(|outcome| outcome.test.load().victim.is_some());
         match with_victim.or((self.guarantee == Guarantee::Poison).then_some(&first)) {
             Some(outcome) if outcome.has_reason(ReasonId::SharedFate) => format!(
-                "{}, but good messages share its fate",
+                "{}, but good messages are harmed too",
                 describe_victim(outcome)
             ),
             Some(outcome) if outcome.has_reason(ReasonId::StaysPending) => format!(

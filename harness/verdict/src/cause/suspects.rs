@@ -174,7 +174,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     pub(super) fn count_after_fault(&self, call: &FlowCall) -> usize {
         let events = self.window.example().after_fault();
-        events.filter(|event| has_call([*event], call)).count()
+        events.filter(|event| event.is(call)).count()
     }
 
     /// Returns whether the example has `call` after its fault.
@@ -261,11 +261,5 @@ pub(super) fn is_delivery_or_its_record(
 }
 
 pub(super) fn has_call<'e>(events: impl IntoIterator<Item = &'e Event>, call: &FlowCall) -> bool {
-    events.into_iter().any(|event| {
-        // A poll that finds nothing is the same call as a delivery.
-        matches!(event, Event::Call { by, call: made, kind, .. }
-            if by.role == call.process
-                && call.call.covers(made)
-                && (kind.is_delivery() || !call.kind.is_delivery()))
-    })
+    events.into_iter().any(|event| event.is(call))
 }

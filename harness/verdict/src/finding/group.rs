@@ -237,6 +237,10 @@ impl<'a> Group<'a> {
     /// Returns whether both groups show the same two actors in each other's way.
     fn is_same_race(&self, other: &Self) -> bool {
         let [one, two] = [self, other].map(Self::explainer);
+        let reproduces = |group: &Self, race| group.0.iter().all(|member| member.reproduces(race));
+        if reproduces(self, two) || reproduces(other, one) {
+            return true;
+        }
         let shares_state = self.0.iter().any(|ours| {
             ours.window.key.state.address().is_some()
                 && other

@@ -188,6 +188,26 @@ impl Member<'_> {
         overwrite.filter(|_| self.diagnosis.shape() == Some(Shape::LostUpdate))
     }
 
+    /// Returns whether the jobs of this member's tests have met by themselves, and lost the update of `race`. Each
+    /// has made its write, so the fault has only made them wait for the same moment.
+    pub(super) fn reproduces(&self, race: &Member<'_>) -> bool {
+        let Some(damage) = self.window.difference() else {
+            return false;
+        };
+        let mut calls = self.flow.calls.iter();
+        let write = calls.rfind(|call| call.kind == CallKind::Write && call.writes(damage));
+        let has_all_writes = |outcome: &&Outcome| {
+            let load = outcome.test.load();
+            let jobs = load.messages - u32::from(load.victim.is_some());
+            let writes = write.map_or(0, |write| outcome.count(write));
+            jobs > 1 && writes >= jobs as usize
+        };
+        !self.is_race()
+            && race.diagnosis.shape() == Some(Shape::LostUpdate)
+            && self.window.key == race.window.key
+            && self.window.tests.iter().all(has_all_writes)
+    }
+
     fn suspect(&self) -> Option<&FlowCall> {
         let blamed = self.diagnosis.cause.and_then(|cause| cause.blamed);
         blamed.or_else(|| self.target())

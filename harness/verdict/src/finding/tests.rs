@@ -1,9 +1,11 @@
 use rehearsal_checker::check::Rule;
 
 use super::*;
-use crate::compare::DifferenceKind::{Duplicate, Missing};
-use crate::for_tests::{after, failed, flow, nth, test};
-use crate::model::fault_kind::FaultKind::{Kill, LostReply, PermanentError, Race, Rejected};
+use crate::compare::DifferenceKind::{Changed, Duplicate, Missing};
+use crate::for_tests::{after, failed, flow, nth, status, test, then_calls};
+use crate::model::fault_kind::FaultKind::{
+    Kill, LostReply, Outage, PermanentError, Race, Rejected,
+};
 use crate::model::flow::Flow;
 use crate::model::outcome::SecondChance;
 use crate::model::outcome::{FollowUp, MarkReason, ReasonId};
@@ -83,6 +85,28 @@ fn race_is_one_finding_whichever_side_is_held() {
         .len()
     };
     assert_eq!([count("ship"), count("cancel")], [1, 2]);
+}
+
+#[test]
+fn jobs_that_meet_after_an_outage_show_the_race_if_all_have_written() {
+    let lost = |test, calls| {
+        let mut outcome = then_calls(failed(test, &[(Changed, "a")]), calls);
+        outcome.differences[0].changes = status("a", "old").changes;
+        outcome
+    };
+    let count = |calls| {
+        let outage = TestCase {
+            messages: 3,
+            ..test(Outage, "PUT /b")
+        };
+        let outcomes = [
+            lost(test(Race, "update a"), "update a"),
+            lost(outage, calls),
+        ];
+        describe("receive, PUT /b, select from a, update a, ack", &outcomes).len()
+    };
+    assert_eq!(count("update a, update a, update a"), 1);
+    assert_eq!(count("update a, update a"), 2);
 }
 
 #[test]

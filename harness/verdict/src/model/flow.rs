@@ -184,6 +184,17 @@ pub enum Event {
     Fault { by: Incarnation, part: usize },
 }
 
+impl Event {
+    /// Returns whether this is an occurrence of `call`.
+    pub(crate) fn is(&self, call: &FlowCall) -> bool {
+        // A poll that finds nothing is the same call as a delivery.
+        matches!(self, Self::Call { by, call: made, kind }
+            if by.role == call.process
+                && call.call.covers(made)
+                && (kind.is_delivery() || !call.kind.is_delivery()))
+    }
+}
+
 impl CallKind {
     fn of(answered: &AnsweredCall, manifest: &Manifest) -> Self {
         let call = &answered.call.normalized;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::compare::{Difference, describe_all};
 use crate::model::fate::Fate;
-use crate::model::flow::Event;
+use crate::model::flow::{Event, FlowCall};
 use crate::model::mark::Mark;
 use crate::model::point::TestCase;
 
@@ -36,7 +36,7 @@ pub struct Outcome {
     /// The time from the start of an outage until the system set a message aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outlasted: Option<Duration>,
-    /// Whether a process exited after SIGTERM without waiting for its call.
+    /// Whether a process exited after SIGTERM without finishing its job.
     #[serde(skip)]
     pub has_abandoned_job: bool,
     /// Facts that limit what a pass means, but do not fail the test.
@@ -345,6 +345,12 @@ impl Outcome {
         self.sequence
             .iter()
             .skip_while(|event| !matches!(event, Event::Fault { .. }))
+    }
+
+    /// Returns how often the sequence has `call`.
+    pub(crate) fn count(&self, call: &FlowCall) -> usize {
+        let events = self.sequence.iter();
+        events.filter(|event| event.is(call)).count()
     }
 
     /// Returns the lines that say why the test did not pass.
