@@ -592,7 +592,7 @@ impl<'a> Judge<'a> {
         let standing = standings.decisive();
         let settled = standing.settled;
         if !settled.is_idle() {
-            drop_unawaited_work(&mut comparison, settled.pending());
+            drop_unawaited_work(&mut comparison);
         }
         result.is_reached = observed.hits.iter().all(Option::is_some);
         let observation = Observation {

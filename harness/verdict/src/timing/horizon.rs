@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rehearsal_core::evidence::Reason;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::Manifest;
 use serde::{Deserialize, Serialize};
@@ -105,23 +104,11 @@ pub(crate) fn is_irreparable(comparison: &Comparison) -> bool {
 
 /// Drops the missing work of a test that a duplicate has ended while a job was still pending. The
 /// test did not wait for that job, so its work is not known to be lost.
-pub(crate) fn drop_unawaited_work(comparison: &mut Comparison, pending: &[Reason]) {
-    let is_pending = |address: &str| {
-        pending.iter().any(|reason| {
-            matches!(reason, Reason::Queue { dependency, queue, .. } if address == format!("{dependency}/{queue}"))
-        })
-    };
-    let is_unawaited = |difference: &Difference| match difference.kind {
-        DifferenceKind::Missing => true,
-        // A value without a direction, such as the status of a new row, may be one that the job has yet to set.
-        DifferenceKind::Changed => difference.direction() != Direction::TooMuch,
-        DifferenceKind::Unexpected => is_pending(&difference.address),
-        DifferenceKind::Duplicate | DifferenceKind::MissingExpiry => false,
-    };
+pub(crate) fn drop_unawaited_work(comparison: &mut Comparison) {
     if is_irreparable(comparison) {
         comparison
             .differences
-            .retain(|difference| !is_unawaited(difference));
+            .retain(|difference| difference.direction() != Direction::TooLittle);
     }
 }
 
@@ -176,7 +163,7 @@ pub(crate) fn discount(
 mod tests {
     use super::*;
     use crate::compare::DifferenceKind::{Duplicate, Missing, Unexpected};
-    use crate::for_tests::{comparison, damaged, difference, queue, status};
+    use crate::for_tests::{comparison, difference};
 
     /// Returns the differences that count, given those before and after a wait and those of a
     /// fault-free run that has waited too.
@@ -198,7 +185,7 @@ mod tests {
     fn work_that_a_duplicate_has_cut_off_is_not_lost() {
         let remaining = |kinds| {
             let mut comparison = comparison(kinds);
-            drop_unawaited_work(&mut comparison, &[]);
+            drop_unawaited_work(&mut comparison);
             let differences = comparison.differences.iter();
             differences
                 .map(|difference| difference.kind)
@@ -206,19 +193,6 @@ mod tests {
         };
         assert_eq!(remaining(&[Missing, Duplicate]), [Duplicate]);
         assert_eq!(remaining(&[Missing, Unexpected]), [Missing, Unexpected]);
-    }
-
-    #[test]
-    fn the_status_and_the_message_of_a_pending_job_are_no_damage() {
-        let mut comparison = comparison(&[Duplicate]);
-        comparison.differences.extend([
-            status("parcels", "new"),
-            damaged(Unexpected, "queue/orders"),
-            damaged(Unexpected, "queue/dead"),
-        ]);
-        drop_unawaited_work(&mut comparison, &[queue(1, 0)]);
-        let addresses = comparison.differences.iter().map(|one| &one.address);
-        assert_eq!(Vec::from_iter(addresses), ["orders", "queue/dead"]);
     }
 
     #[test]
